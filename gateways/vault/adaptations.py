@@ -50,8 +50,7 @@ def adapt_response(response: Response, operation: Operation, route: ResolvedRout
     if response.auth is not None and response.auth.get("identity_policies", ()) is None:
         return msgspec.structs.replace(response, auth=_without(response.auth, "identity_policies"))
     if response.warnings and operation is Operation.UPDATE and _has_only_advice(response):
-        text = urlencode({"warning": response.warnings}, doseq=True, errors="replace")
-        return Response(headers=((_WARNINGS_HEADER, text[:_WARNINGS_CHARS_MAX]),))
+        return _with_warnings_in_header(response)
     if response.data is None or route.engine != "sys":
         return response
     if route in _WITHOUT_RESULT.get(operation, ()) and not response.status:
@@ -65,6 +64,16 @@ def adapt_response(response: Response, operation: Operation, route: ResolvedRout
     if route in _KEY_STATUS and response.data["reencryption"] is None:
         return msgspec.structs.replace(response, data=_without(response.data, "reencryption"))
     return response
+
+
+def adapt_revocation_for_java(response: Response) -> Response:
+    """Give a revocation that found nothing status 204. vault-java-driver raises an exception for any other."""
+    return _with_warnings_in_header(response) if found_nothing(response.warnings) else response
+
+
+def _with_warnings_in_header(response: Response) -> Response:
+    text = urlencode({"warning": response.warnings}, doseq=True, errors="replace")
+    return Response(headers=((_WARNINGS_HEADER, text[:_WARNINGS_CHARS_MAX]),))
 
 
 def _has_only_advice(response: Response) -> bool:

@@ -25,7 +25,7 @@ from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX, UNAUTHENTICATED_
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.common.stray_slashes import TOLERANT_WRITES, Resolve, resolve_built_in
 from holdfast.gateways.vault import proxy_cache
-from holdfast.gateways.vault.adaptations import adapt_response
+from holdfast.gateways.vault.adaptations import adapt_response, adapt_revocation_for_java
 from holdfast.gateways.vault.conditional import ServedBodies, is_conditional
 from holdfast.gateways.vault.differences import (
     adapt_fields,
@@ -46,6 +46,7 @@ from holdfast.gateways.vault.requests import (
     headers_of,
     parse_request,
     path_of,
+    user_agent,
     with_basic,
 )
 from holdfast.gateways.vault.responses import VaultResponse, build_response, encoded, sort_keys
@@ -67,6 +68,10 @@ UNSEAL_PATH, SEAL_STATUS_PATH = "sys/unseal", "sys/seal-status"
 HELP_PATH = "sys/internal/help/"
 
 _READING = ("GET", "HEAD", "LIST", "SCAN")
+_LEASE_REVOCATIONS = Routes(
+    "sys: leases/revoke leases/revoke/{lease...} leases/revoke-prefix/{prefix...} leases/revoke-force/{prefix...}",
+    "sys: revoke revoke/{lease...} revoke-prefix/{prefix...} revoke-force/{prefix...}",
+)
 _LOGIN = Routes("auth/*: login")
 _ACME_NONCE = Routes("pki: acme/new-nonce {directory...}/acme/new-nonce")
 
@@ -252,6 +257,8 @@ class VaultGateway:
         if not parsed.route.engine:
             parsed = msgspec.structs.replace(parsed, route=await self._resolve_again(parsed.route))
         response = adapt_response(response, parsed.operation, parsed.route)
+        if parsed.is_java_revocation:
+            response = adapt_revocation_for_java(response)
         if (
             parsed.may_be_cached
             and response.mount_type == "kv"
@@ -313,6 +320,8 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, route: ResolvedR
         parsed = msgspec.structs.replace(parsed, may_be_cached=True)
     elif proxy_cache.is_check(scope, headers):
         parsed = proxy_cache.as_check(parsed)
+    elif route.engine == "sys" and route in _LEASE_REVOCATIONS and user_agent(scope).startswith(b"Java"):
+        parsed = msgspec.structs.replace(parsed, is_java_revocation=True)
     authorization = headers.get("authorization", "")
     if parsed.data.get("authorization") == "Negotiate" and route in _LOGIN:
         # A browser sends its ticket only by repeating a request that got the challenge, which a read returns.

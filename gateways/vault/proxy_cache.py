@@ -16,7 +16,7 @@ from holdfast.core.reads.cache_check import CACHE_ADMISSION, CACHE_CHECK
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Scope
 from holdfast.gateways.common.call import Call, request_of
-from holdfast.gateways.vault.requests import VaultRequest
+from holdfast.gateways.vault.requests import VaultRequest, user_agent
 from holdfast.proto.errors import Cancelled, Fatal, HoldfastError, PermissionDenied, Unauthenticated, Unavailable
 
 _BACKUP = Routes("kv: backup/{path...}")
@@ -24,7 +24,7 @@ _BACKUP = Routes("kv: backup/{path...}")
 
 def is_from_proxy(scope: Scope) -> bool:
     """Return whether Vault Proxy has passed on a client's request."""
-    return b"Vault Proxy" in _user_agent(scope)
+    return b"Vault Proxy" in user_agent(scope)
 
 
 def is_check(scope: Scope, headers: Mapping[str, str]) -> bool:
@@ -35,7 +35,7 @@ def is_check(scope: Scope, headers: Mapping[str, str]) -> bool:
     return (
         scope["raw_path"] == b"/v1/sys/capabilities-self"
         and scope["method"] == "PUT"
-        and (b"Go-http-client/" in _user_agent(scope) or is_from_proxy(scope))
+        and (b"Go-http-client/" in user_agent(scope) or is_from_proxy(scope))
         and any(name == b"x-vault-request" for name, _ in scope["headers"])
         and not (headers.get("wrap_ttl") or headers.get("mfa"))
     )
@@ -85,7 +85,3 @@ async def allows_other_versions(
         raise
     except HoldfastError:
         return False
-
-
-def _user_agent(scope: Scope) -> bytes:
-    return b" ".join(value for name, value in scope["headers"] if name == b"user-agent")

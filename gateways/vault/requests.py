@@ -15,6 +15,7 @@ from holdfast.common.padded_base64 import decode_padded
 from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
 from holdfast.core.request import Operation
+from holdfast.gateways.asgi import Scope
 from holdfast.gateways.common.call import (
     Call,
     consistency_of,
@@ -84,11 +85,18 @@ class VaultRequest(msgspec.Struct, frozen=True, kw_only=True):
     """See `core/mounts/read_forms.py` and `core/reads/cache_check.py`."""
     may_be_cached: bool = False
     """The request is a GET from Vault Proxy."""
+    is_java_revocation: bool = False
+    """The request revokes leases, and comes from one of the JDK's HTTP clients."""
     has_final_slash: bool = False
     """See `Request.has_final_slash`."""
 
     def __repr__(self) -> str:
         return f"<VaultRequest {self.operation}>"
+
+
+def user_agent(scope: Scope) -> bytes:
+    """Return the values of a request's User-Agent headers."""
+    return b" ".join(value for name, value in scope["headers"] if name == b"user-agent")
 
 
 def headers_of(raw: Sequence[tuple[bytes, bytes]]) -> dict[str, str]:

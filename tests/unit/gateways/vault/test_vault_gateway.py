@@ -82,6 +82,15 @@ async def test_repeated_share_returns_unseal_progress() -> None:
     assert (await vault_json_response(handle, "PUT", "sys/unseal", b'{"key": "other_set"}'))[0] == 400
 
 
+@pytest.mark.parametrize("route", ["revoke", "revoke-prefix/db/creds", "revoke-force/db/creds"])
+async def test_revocation_of_nothing_has_the_status_that_its_client_accepts(route: str) -> None:
+    node = await CoreNode().bootstrap()
+    request = node.core.handle, "POST", f"sys/leases/{route}", b'{"lease_id": "db/a/b"}' if route == "revoke" else b""
+    for agent, expected in ((b"curl/8", 200), (b"Java-http-client/25", 204), (b"Java/1.8.0", 204)):
+        status, body = await vault_raw_response(*request, token=node.token, extra_headers=((b"user-agent", agent),))
+        assert (status, b"nothing was revoked" in body) == (expected, expected == 200)
+
+
 async def test_kv_v1_path_on_v2_mount_is_explained() -> None:
     node = await CoreNode().bootstrap()
     status, body = await vault_json_response(node.core.handle, "PUT", "secret/foo", b'{"a": 1}', token=node.token)
