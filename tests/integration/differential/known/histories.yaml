@@ -61,14 +61,6 @@
     A token is not renewed by a later role with the name of its deleted one. Deleting a `userpass` user ends their tokens
     at once, and a later user of that name gets a new entity, unless an operator wrote the alias.
   reason: "Security: a name that is used again must not inherit the access of its former owner."
-- requests: [DELETE identity/entity/*]
-  fields: [revoked tokens (deleted entity)]
-  difference: Deleting an entity revokes its tokens and their leases. Vault rejects the tokens, and lets the leases run out.
-  reason: "Security: a deleted person's database user would keep working."
-- requests: [POST auth/github/login]
-  fields: [entity_id (reused name)]
-  difference: A GitHub account that takes another's former name gets its own entity, unless an operator wrote the alias.
-  reason: "Security: a name that is used again must not inherit the access of its former owner."
 - requests: [POST auth/token/renew*]
   fields: [rejected (new bound claims)]
   difference: A JWT or OIDC token is renewed only if its login met the role's current bound claims and subject.

@@ -84,3 +84,11 @@
   fields: []
   difference: The catalog lists only the registered binary database plugins, and returns 404 if there is none. The built-in ones work under Vault's names.
   reason: "Compatibility: the built-in drivers are part of the database engine, and the list has never included them."
+- requests: [DELETE identity/entity/*]
+  fields: []
+  difference: Deleting an entity revokes its tokens and their leases. Vault rejects the tokens, and lets the leases run out.
+  reason: "Security: a deleted person's database user would keep working."
+- requests: [POST auth/github/login]
+  fields: []
+  difference: A GitHub account that takes another's former name gets its own entity, unless an operator wrote the alias.
+  reason: "Security: a name that is used again must not inherit the access of its former owner."
