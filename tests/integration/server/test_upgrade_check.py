@@ -104,7 +104,8 @@ def token_with(running: Running, policy: str) -> str:
 def test_every_change_has_an_example_and_a_row_in_the_manual() -> None:
     page = (ROOT / "docs/operations/upgrade-check.md").read_text()
     assert [change.area for change in CHANGES if f"| {change.area} |" not in page] == []
-    examples = [AFFECTED_IN_VAULT_MODE, AFFECTED_WITHOUT_VAULT_MODE, *(one.AFFECTED for one in EXAMPLES.values())]
+    in_this_module = {*AFFECTED_IN_VAULT_MODE, *AFFECTED_WITHOUT_VAULT_MODE}.difference(AFFECTED_IN_BOTH_MODES)
+    examples = [in_this_module, *(one.AFFECTED for one in EXAMPLES.values())]
     assert sorted(change.area for change in CHANGES) == sorted(area for affected in examples for area in affected)
 
 
