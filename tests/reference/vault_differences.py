@@ -105,7 +105,7 @@ the login. | Compatibility: the ID token alone is accepted. |
 | Security: the first key could not be recovered. |
 | [Mounts](../secrets-engines/README.md) | A read of a KV mount's old path gets 410 after a move or an upgrade to \
 version 2. Vault responds with 404. | Security: External Secrets would delete its copies. |
-| [Userpass](../auth-methods/userpass.md) | A final newline is not part of a password. \
+| [Passwords](vault-api.md#parameters-and-errors) | A final newline is not part of a password. \
 | Compatibility: a password that was set through a pipe can be typed. |
 | [Agent](agent.md) | A template's new file is private outside a Kubernetes pod, and the proxy rejects requests of web \
 pages. | Security: Vault Agent creates it with mode 0644, and lends its token to a page. |
