@@ -177,7 +177,7 @@ async def _find_written(ctx: HandlerContext, entities: Directory) -> Entity | No
 
 async def _read_restrictions(ctx: HandlerContext, view: StorageView) -> Response:
     entity = await _find_written(ctx, directory(view))
-    return Response(data=entity and {"policies": entity.policies, "disabled": entity.disabled})
+    return Response(data=None if entity is None else {"policies": entity.policies, "disabled": entity.disabled})
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
@@ -205,7 +205,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if before is not None and before.name != entity.name:
         entity = with_former_names(entity, [before.name])
     await entities.put_entity(entity, before)
-    warnings = ()
+    warnings: tuple[str, ...] = ()
     if entity.removed and ctx.data.get("disabled") is False:
         warnings = (return_attempts.note(ctx, view, entity.id, return_attempts.Write.ENTITY),)
     if before is not None and ctx.like_vault:

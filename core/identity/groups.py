@@ -176,7 +176,7 @@ async def _find_written(ctx: HandlerContext, groups: Directory) -> Group | None:
 
 async def _read_restrictions(ctx: HandlerContext, view: StorageView) -> Response:
     group = await _find_written(ctx, directory(view))
-    return Response(data=group and {"policies": group.policies})
+    return Response(data=None if group is None else {"policies": group.policies})
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:

@@ -336,9 +336,8 @@ class Texts(Field):
         """
         if isinstance(value, str):
             text = value.strip()
-            is_wrong = _LIST_IN_TEXT.fullmatch(text) or (
-                self.value_format is Format.NAMES and _QUOTED_TEXT.fullmatch(text)
-            )
+            is_quoted = self.value_format is Format.NAMES and _QUOTED_TEXT.fullmatch(text)
+            is_wrong = bool(is_quoted or _LIST_IN_TEXT.fullmatch(text))
         elif isinstance(value, list | tuple):
             is_wrong = any(map(_LIST_IN_ENTRY.fullmatch, [entry for entry in value if type(entry) is str]))
         else:

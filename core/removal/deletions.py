@@ -114,7 +114,7 @@ class DeletionJob:
         await checked_job(txn, scan.run(with_creations=False), self._runtime.on_inconsistent)
         # Leases come first, because only its token links an older lease to the entity.
         for leases in pages([lease.id for lease in scan.found.leases]):
-            await self._commit(lambda txn, ids=leases: expiration.mark(txn, ids, self._runtime.now(), again=True))
+            await self._commit(partial(expiration.mark, ids=leases, now=self._runtime.now(), again=True))
         for tokens in pages(revoking.select_revocable(scan.found.tokens, is_secondary=self._is_secondary())):
             await self._commit(partial(revoking.revoke_tokens, tokens=tokens))
 

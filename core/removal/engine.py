@@ -251,7 +251,7 @@ async def _restore(ctx: HandlerContext, txn: StorageView) -> Response:
     await exclusion.restore(txn, match, ctx.now)
     restored = await people.load_person(txn, ctx.scope, match.entity.id)
     restored = restored or Match(ctx.scope, replace(match.entity, removed=False), is_deleted=True)
-    warnings = ()
+    warnings: tuple[str, ...] = ()
     if restored.entity.disabled:
         warnings = ("their entity is also disabled, so they cannot log in until you write disabled=false to it",)
     return Response(data={"person": await people.describe(txn, restored)}, warnings=warnings)

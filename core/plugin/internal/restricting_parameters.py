@@ -11,7 +11,7 @@ from holdfast.core.plugin.fields import DESCRIPTIVE, EMPTY, Field, IfEmpty, Null
 from holdfast.core.plugin.presentation import POLICY, POLICY_GLOB
 from holdfast.proto.errors import InvalidArgument
 
-_ZEROS = (None, "", "0s", 0, [], {})
+_ZEROS: tuple[object, ...] = (None, "", "0s", 0, [], {})
 """How responses spell a setting that is not set. False equals 0."""
 
 
