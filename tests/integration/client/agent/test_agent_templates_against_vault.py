@@ -136,6 +136,8 @@ def test_rendered_templates_match_vault_agent(running: Running, tmp_path: Path) 
     actual = run_agent(HOLDFAST, running, tmp_path / "holdfast", TEMPLATES)
     assert len(expected) == len(TEMPLATES) + 2
     assert actual.keys() == expected.keys()
+    for name in filter(str.isdigit, actual):  # Vault's agent lets every user read a new destination
+        expected[name] = (oct(0o100600), expected[name][1])
     differences = [
         f"{TEMPLATES[int(name)] if name.isdigit() else name}\nVault:    {expected[name]}\nHoldfast: {actual[name]}"
         for name in sorted(expected)
