@@ -26,7 +26,7 @@ async def test_missing_secret_error_names_the_mount(running: Running) -> None:
 
 def test_kv_error_for_api_path_names_the_short_path(holdfast: Holdfast) -> None:
     commands = ["get {}", "list {}", "search {} db", "patch {} a=1", "rollback -version=1 {}", "metadata get {}"]
-    for command in (*commands, "move {} secret/new", "copy {}/ secret/new/"):
+    for command in (*commands, "move {} secret/new", "copy -recursive {} secret/new"):
         assert "use secret/absent." in holdfast(f"kv {command.format('secret/data/absent')}", code=2)
     holdfast("policy write narrow -", stdin='path "secret/data/absent" { capabilities = ["read"] }')
     token = holdfast("token create -policy=narrow -field=token")
