@@ -251,8 +251,10 @@ def test_single_sign_on_grants_the_group_policy_until_removal(recipe: Recipe, ro
     accessor = root.logical.write("auth/token/lookup", {"token": token}).data["accessor"]
     removal = Recipe("remove-a-user", recipe.shell)
     removal.replacements["ann@example.com"] = "ann"
-    assert accessor in removal.run("-dry-run")
+    output = removal.run("-dry-run", exit_code=2)  # her unused password remains
+    assert (accessor in output, "auth/userpass/users/ann" in output) == (True, True)
     assert status(running, token) == 403
+    recipe.shell.run("holdfast delete auth/userpass/users/ann && holdfast person remove ann")
     assert accessor not in root.logical.list("auth/token/accessors").data["keys"]
 
 

@@ -87,12 +87,16 @@ NOT_STORED: set[str] = {
     "core.audit.entries:AuditEntry",
     "core.audit.entries:VaultFields",
     "core.audit_search.lines:_Request",
+    "core.mounts.purge_protection:_Protection",
+    "core.pipeline.response_codec:_EncodedResponse",
     "core.removal.unrecallable:_Limits",
+    "core.request:Request",
     "server.audit.search:_Search",
     "server.clock.sync:_Leader",
     "server.clock.sync:_Query",
     "server.clock.sync:_Reading",
     "server.config:NodeConfig",
+    "server.members.forwarding:_ForwardedRequest",
 }
 """The new or changed types that are only messages, settings or values in memory."""
 

@@ -33,6 +33,7 @@ CORRECTED: dict[Parameter, str] = {
     Parameter("auth/jwt/role/sample", "role_type"): "a write with allowed_redirect_uris to a jwt role needs it",
     Parameter("pki/issuer/sample", "leaf_not_after_behavior"): "an empty value clears it",
     Parameter("pki/roles/sample", "serial_number_source"): "a rewritten role keeps json",
+    Parameter("totp/keys/sample", "generate"): "a write cannot replace a key",
 }
 """The parameters whose result differs from the last release's, each with the correction that the change log names."""
 
