@@ -9,9 +9,9 @@ CREATE = 'path "auth/token/create-orphan" { capabilities = ["update", "sudo"] }'
 def test_button_previews_removes_and_revokes_creations_only_on_request(ui: Ui, api: Api) -> None:
     api.write("sys/policies/acl/leaver", {"policy": CREATE})
     api.write("sys/auth/leavers", {"type": "userpass"})
-    api.write("auth/leavers/users/ann", {"password": "a-long-password", "token_policies": "leaver"})
-    login = api.request("POST", "auth/leavers/login/ann", {"password": "a-long-password"})["auth"]
-    similar = api.request("POST", "identity/entity", {"name": "ann@leavers.example.com"})["data"]["id"]
+    api.write("auth/leavers/users/annika", {"password": "a-long-password", "token_policies": "leaver"})
+    login = api.request("POST", "auth/leavers/login/annika", {"password": "a-long-password"})["auth"]
+    similar = api.request("POST", "identity/entity", {"name": "annika@leavers.example.com"})["data"]["id"]
     with ui.running.client(token=login["client_token"]) as ann:
         orphan = ann.logical.write("auth/token/create-orphan").auth["accessor"]
 
@@ -20,7 +20,7 @@ def test_button_previews_removes_and_revokes_creations_only_on_request(ui: Ui, a
 
     page = ui.open(f"/identity/entities/{login['entity_id']}")
     ui.click("Remove person")
-    expect(page.get_by_role("table", name="What they hold")).to_contain_text("auth/leavers/login/ann")
+    expect(page.get_by_role("table", name="What they hold")).to_contain_text("auth/leavers/login/annika")
     expect(page.get_by_role("table", name="What they created")).to_contain_text(orphan)
     expect(page.get_by_text(similar)).to_be_visible()
     ui.check("removal-preview")
@@ -40,7 +40,7 @@ def test_button_previews_removes_and_revokes_creations_only_on_request(ui: Ui, a
     ui.expect_text("Nothing was found")
     assert orphan not in accessors()
 
-    ui.click("Keep ann@leavers.example.com")
+    ui.click("Keep annika@leavers.example.com")
     page.get_by_role("dialog").get_by_role("button", name="Keep").click()
     ui.expect_text("The removal is complete")
     page = ui.open("/identity/entities")
@@ -50,4 +50,4 @@ def test_button_previews_removes_and_revokes_creations_only_on_request(ui: Ui, a
     ui.click("Restore person")
     ui.click("Restore person")
     ui.expect_text("The person was restored")
-    api.request("POST", "auth/leavers/login/ann", {"password": "a-long-password"})
+    api.request("POST", "auth/leavers/login/annika", {"password": "a-long-password"})

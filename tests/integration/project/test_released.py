@@ -136,7 +136,8 @@ def test_data_from_0_1_0_is_readable(stored: Command) -> None:
     assert stored.secret("-mount=team/two", "s") == {"y": "2"}
     assert stored.secret("-namespace=tenant", "secret/t") == {"z": "3"}
     assert stored.data("read", "plain/one") == {"x": "1"}
-    assert stored.secret("secret/app/deleted") is None
+    deleted = stored.run("kv", "get", "secret/app/deleted")
+    assert (deleted.returncode, "version 2 is deleted" in deleted.stderr) == (2, True)
     assert stored.run("kv", "undelete", "-versions=2", "secret/app/deleted").returncode == 0
     assert stored.secret("secret/app/deleted") == {"a": "2"}
     metadata = stored.data("kv", "metadata", "get", "secret/app/db")
