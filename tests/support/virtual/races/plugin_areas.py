@@ -49,12 +49,13 @@ def _mounted(factory: Callable[[], Engine], steps: Sequence[Step], **settings: A
     """Return an area that mounts a plugin, sends it requests, and changes the mount."""
     plugin = Plugin(engine=factory())
     mount, entry = ("auth/m", "sys/auth/m") if plugin.kind == "auth" else ("m", "sys/mounts/m")
+    is_protected = any((step.data or {}).get("purge_protection") for step in steps)
     script = [
         write(entry, type=plugin.type, **settings),
         *(replace(step, path=f"{mount}/{step.path}") for step in steps),
         read("sys/diagnostics"),
         write("sys/remount", **{"from": mount, "to": f"{mount}2"}).undone(),
-        delete(entry),
+        replace(delete(entry), may_fail=is_protected),
     ]
     return Area(script, () if plugin.type == "kv" else (factory,))
 
