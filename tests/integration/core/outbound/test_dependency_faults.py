@@ -299,7 +299,7 @@ async def test_hanging_crl_does_not_block_another_on_the_same_host(provider: Pro
     provider.hangs_for = SIBLING
     mount.node.time += 2 * FETCH_S
     await mount.node.periodic_work(PLUGINS["auth/cert"].engine).step()
-    assert await attention_paths(mount.node) == [f"auth/m/crls/{SIBLING}"]
+    assert await attention_paths(mount.node) == [f"auth/m/crls/{SIBLING}"] * 2  # not refreshed, and so expiring
 
 
 async def test_ldap_renewal_falls_back_only_if_every_server_is_unreachable(stack: ExitStack, tmp_path: Path) -> None:
