@@ -30,7 +30,7 @@ REMOVALS_NAME = "person-removal"
 REMOVALS = ROOT.shared(REMOVALS_NAME)
 
 BATCH_TOKENS = "batch-tokens"
-"""Stands in `Removal.kept` for the orphan batch tokens that the person created, which have no accessors."""
+"""The placeholder in `Removal.kept` for the orphan batch tokens that the person created, which have no accessors."""
 
 
 class Removal(Redacted, frozen=True, kw_only=True):

@@ -24,7 +24,7 @@ def explain_web_page(request: Request, at: ListenerSettings) -> str:
 
 
 def _is_foreign(host_header: str, at: ListenerSettings) -> bool:
-    """Return whether a Host header has a name that a stranger's DNS server may have resolved."""
+    """Return whether a Host header has a name that an attacker's DNS server may have resolved."""
     name = host_header.partition(":")[0].lower()
     if "." not in name or name == at.host.lower() or name.startswith("[") or name.endswith(_LOCAL_DOMAINS):
         return False
