@@ -146,7 +146,7 @@ class ServiceAccount(NamedTuple):
 
 
 def read_account(iam: str, token: str, account: str, project: str) -> ServiceAccount:
-    """Look up a service account. Raises LoginRejected if it does not exist, Forbidden and Unavailable.
+    """Look up a service account. Raises LoginRejected if it is missing or disabled, Forbidden and Unavailable.
 
     iam: the API's URL. project: from `owner_of`. Without an ID, Google reports a deleted account as forbidden.
     """
@@ -155,6 +155,8 @@ def read_account(iam: str, token: str, account: str, project: str) -> ServiceAcc
     description = _read(url, token, "iam.serviceAccounts.get")
     if not description:
         raise LoginRejected("the service account does not exist in Google Cloud")
+    if description.get("disabled"):
+        raise LoginRejected("the service account is disabled in Google Cloud")
     return ServiceAccount(*(str(description.get(name, "")) for name in ("uniqueId", "email", "projectId")))
 
 

@@ -96,6 +96,18 @@ async def test_instance_is_rejected_while_it_is_stopped(google: GoogleCloud) -> 
     await renew(node, token)
 
 
+@each_role
+async def test_account_is_rejected_while_it_is_disabled(google: GoogleCloud, role: str) -> None:
+    node = await configured(google.login_config())
+    await node.ask("update", "auth/gcp/role/gce", {"bound_service_accounts": ACCOUNT})
+    signed = sign(node, google, role)
+    token = await log_in(node, role, signed)
+    google.disabled.add(ACCOUNT)
+    await assert_rejected(node, role, token, signed)
+    google.disabled.clear()
+    await renew(node, token)
+
+
 async def test_instance_is_rejected_once_its_bound_account_is_deleted(google: GoogleCloud) -> None:
     node = await configured(google.login_config())
     signed = sign(node, google, "gce")
