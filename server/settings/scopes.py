@@ -99,7 +99,7 @@ CLUSTER_SETTINGS: Mapping[str, ClusterSetting] = {
     "api.tls_max_version": _PLAIN,
     "api.tls_cipher_suites": _SET,
     "api.tls_disable_client_certs": _PLAIN,
-    "api.tls_require_and_verify_client_cert": _manual("it, and api.tls_client_ca_file"),
+    "api.tls_require_and_verify_client_cert": ClusterSetting(needs=lambda _value: "add api.tls_client_ca_file"),
     "api.x_forwarded_for_authorized_addrs": _SET,
     "api.x_forwarded_for_hop_skips": _PLAIN,
     "api.x_forwarded_for_reject_not_authorized": _PLAIN,

@@ -98,10 +98,12 @@ seal: {on_quorum_return: peers}
 """Has the values that `FOUNDER` excludes."""
 
 
-def join(founder: NodeConfig) -> tuple[NodeConfig, set[str]]:
+def join(founder: NodeConfig, client_ca_file: str = "clients.crt") -> tuple[NodeConfig, set[str]]:
     """Return the configuration of a joined node, and the keys for which the operator must supply something."""
     document = yaml.safe_load(OWN)
     needs = apply_settings(export_settings(founder), document)
+    if client_ca_file and document["api"].get("tls_require_and_verify_client_cert"):
+        document["api"]["tls_client_ca_file"] = client_ca_file
     return parse(yaml.safe_dump(document), FILE), {need.partition(":")[0] for need in needs}
 
 
@@ -130,6 +132,14 @@ def test_join_copies_each_setting_or_names_it(text: str) -> None:
 def test_credentials_enter_no_copy_and_no_digest() -> None:
     assert "CREDENTIAL" not in export_settings(parse(FOUNDER, FILE))
     assert compare(FOUNDER, FOUNDER.replace("CREDENTIAL", "other")) == []
+
+
+def test_node_does_not_start_until_the_ca_of_required_client_certificates_is_supplied() -> None:
+    with pytest.raises(ConfigError, match="needs tls_client_ca_file"):
+        join(parse(FOUNDER, FILE), client_ca_file="")
+    joined, needs = join(parse(FOUNDER, FILE))
+    assert joined.api.tls_require_and_verify_client_cert
+    assert "api.tls_require_and_verify_client_cert" in needs
 
 
 def test_node_does_not_start_until_withheld_audit_uri_is_supplied() -> None:
