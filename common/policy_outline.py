@@ -39,6 +39,10 @@ class Outline(NamedTuple):
     """Parameter constraints, wrapping limits, a list filter or conditions."""
     empty_key: str
     """One of OFF_IF_EMPTY that is empty, or ""."""
+    required: frozenset[str]
+    """The names in `required_parameters`, in lower case."""
+    limited: frozenset[str]
+    """The names for which `allowed_parameters` lists values, in lower case."""
 
     @property
     def is_denial(self) -> bool:
@@ -58,15 +62,22 @@ def read_outline(text: str) -> list[Outline]:
 
 def _outline(pattern: str, line: int, body: Body) -> Outline:
     fields = {item.key: item.value.value for item in body.items}
-    listed = fields.get("capabilities")
-    capabilities = {str(one.value) for one in listed} if isinstance(listed, list) else set()
+    capabilities = _read_texts(fields.get("capabilities"))
+    allowed = fields.get("allowed_parameters")
+    choices = allowed.items if isinstance(allowed, Body) else ()
     return Outline(
         pattern=pattern.removeprefix("/"),
         line=line,
         capabilities=frozenset(capabilities.union(LEGACY_POLICIES.get(str(fields.get("policy")), ()))),
         has_constraints=not fields.keys() <= _GRANTING_KEYS,
         empty_key=next((key for key in OFF_IF_EMPTY if key in fields and is_empty_setting(fields[key])), ""),
+        required=frozenset(name.lower() for name in _read_texts(fields.get("required_parameters"))),
+        limited=frozenset(item.key.lower() for item in choices if item.value.value),
     )
+
+
+def _read_texts(listed: object) -> set[str]:
+    return {str(one.value) for one in listed} if isinstance(listed, list) else set()
 
 
 def widest_pattern(pattern: str) -> str:

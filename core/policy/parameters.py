@@ -3,6 +3,8 @@
 Values compare as JSON, so 1 and "1" differ. A string in a rule may begin or end with the wildcard `*`; a lone `*` is
 literal. As in Vault 1.21, lists are compared item by item: every item must be allowed, and one denied item denies the
 list. An engine may read a comma-separated string as a list or as a string, so it must be allowed as both.
+A required parameter needs at least one of its allowed values, because an empty list often selects a wider default:
+a token that is created with `"policies": []` gets all the policies of its creator.
 
 A denied value is denied in every spelling that the parameter's declaration reads as the same value ("Admin" for the
 policy "admin", "true" for true, 3600 for "1h"), and under the parameter's deprecated names and other forms.
@@ -46,6 +48,8 @@ def parameter_denial(
                 return f"the rule does not allow one of the parameters; it allows: {', '.join(sorted(allowed))}"
         elif not _is_allowed(value, allowed[name], fields.get(name) if indirect else None):
             return "the rule does not allow the value of one of the parameters"
+        elif name in required and value in ([], ()) and allowed[name] and [] not in allowed[name]:
+            return f"the rule requires one of the allowed values for {name}, but its list is empty"
     return ""
 
 

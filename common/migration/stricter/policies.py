@@ -202,6 +202,13 @@ def _explain_empty_key(_: _Namespace, one: PolicyRule) -> Iterator[str]:
         yield f"has an empty {one.rule.empty_key}"
 
 
+def _explain_required_list(namespace: _Namespace, one: PolicyRule) -> Iterator[str]:
+    pattern = one.rule.pattern
+    for grant in namespace.grants(widest_pattern(pattern), one.policy) if one.rule.required else ():
+        if grant.rule.pattern == pattern:  # such rules are merged
+            yield from (f"requires {name}" for name in sorted(one.rule.required & grant.rule.limited))
+
+
 def _explain_template(namespace: _Namespace, one: PolicyRule) -> Iterator[str]:
     if not namespace.is_loose or one.policy in namespace.allowing_slashes:
         return
@@ -234,6 +241,12 @@ DIFFERENCES = (
         _for_each_policy(_explain_empty_key),
         "These rules allow nothing. Give the restriction a value, or remove it.",
         "Vault ignores the empty restriction.",
+    ),
+    Difference(
+        "required lists",
+        _for_each_policy(_explain_required_list),
+        "If the parameter is a list, these rules deny an empty one. To allow it, add [] to the allowed values.",
+        "Vault accepts an empty list in place of one of the allowed values.",
     ),
     Difference(
         "slashes in templates",

@@ -177,6 +177,9 @@ def allowed(
                 return False
             if named and not value_listed(bounding, "allowed", name, value):
                 return False
+            choices = [rule["allowed"][name] for rule in bounding if name in rule["allowed"]]
+            if name in required and value == [] and choices and all(choices):
+                return False
     return True
 
 

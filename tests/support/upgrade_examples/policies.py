@@ -21,6 +21,8 @@ POLICIES = {
     "upper-kv": rule("c/data/Admin", "deny"),
     "leases": rule("sys/leases/renew/db/*", "deny"),
     "empty": rule("f/db", "read", 'min_wrapping_ttl = ""'),
+    "choice": rule("i/create", "update", 'required_parameters = ["Tags"] allowed_parameters = { tags = ["a"] }'),
+    "any-value": rule("j/create", "update", 'required_parameters = ["tags"] allowed_parameters = { tags = [] }'),
     "by-name": rule("g/{{identity.entity.name}}/*", "read"),
     "by-id": rule("g/{{identity.entity.id}}/*", "read"),
 }
@@ -39,6 +41,7 @@ AFFECTED = {
     "letter case in policies": ["sys/policies/acl/upper: line 2 also restricts sys/policies/acl/admin"],
     "rules on leases": ["sys/policies/acl/leases: line 1 also restricts sys/leases/renew"],
     "empty restrictions": ["sys/policies/acl/empty: line 1 has an empty min_wrapping_ttl"],
+    "required lists": ["sys/policies/acl/choice: line 1 requires tags"],
     "slashes in templates": ["sys/policies/acl/by-name: line 1 uses identity.entity.name"],
     "administrators": [],
 }

@@ -48,6 +48,11 @@
     A policy template's value may contain `/` only with the policy's
     [`allow_slashes_in_identity_templates`](../concepts/identity.md#policy-templates), as in OpenBao.
   reason: "Security: a caller who chooses the value could reach into another caller's folder."
+- requests: ["* *"]
+  fields: []
+  difference: >
+    If a rule requires a parameter and lists its [allowed values](../concepts/policies.md#parameter-constraints), an empty list is denied.
+  reason: "Security: an empty list can select a wider default, such as all the policies of a token's creator."
 - requests: [POST sys/leases/renew, POST sys/leases/revoke]
   fields: []
   difference: >

@@ -104,13 +104,26 @@ def test_empty_value_weakens_no_password(value: Any) -> None:
 
 
 @pytest.mark.parametrize("value", [*EMPTY, *BLANK, []], ids=json.dumps)
-def test_constraints_can_reject_every_empty_parameter(value: Any) -> None:
+def test_required_choice_rejects_every_empty_parameter(value: Any) -> None:
     policy = """path "create" {
       capabilities        = ["update"]
       required_parameters = ["policies"]
       allowed_parameters  = { "policies" = ["app"] }
-      denied_parameters   = { "policies" = [[]] }
     }"""
     acl = Acl({"creator": read(policy)})
     assert acl.decide(AccessRequest("create", Operation.UPDATE, {"policies": ["app"]})).allowed
     assert not acl.decide(AccessRequest("create", Operation.UPDATE, {"policies": value})).allowed
+
+
+@pytest.mark.parametrize(
+    "constraints",
+    [
+        'allowed_parameters = { "policies" = ["app"] }',
+        'required_parameters = ["policies"]',
+        'required_parameters = ["policies"]  allowed_parameters = { "policies" = [] }',
+        'required_parameters = ["policies"]  allowed_parameters = { "policies" = ["app", []] }',
+    ],
+)
+def test_empty_list_is_allowed_unless_a_choice_is_required(constraints: str) -> None:
+    acl = Acl({"creator": read(f'path "create" {{ capabilities = ["update"]  {constraints} }}')})
+    assert acl.decide(AccessRequest("create", Operation.UPDATE, {"policies": []})).allowed
