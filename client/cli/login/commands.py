@@ -1,8 +1,10 @@
 """`holdfast login`: obtains or validates a token, and stores it for later commands."""
 
 import os
+import re
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -21,7 +23,7 @@ from holdfast.client.config import checked_token, lookup, write_token_file
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
 from holdfast.common.passwords import without_final_newline
-from holdfast.proto.errors import LOGIN_METHOD, NotFound, Unauthenticated
+from holdfast.proto.errors import LOGIN_METHOD, HoldfastError, NotFound, Unauthenticated
 
 METHODS = (
     "token",
@@ -38,6 +40,8 @@ METHODS = (
     "github",
     "kerberos",
 )
+
+_VERSION_BEFORE_NEWLINE_RULE = re.compile(r"0\.[0-9]\.")
 
 _HIDDEN_FIELDS = frozenset({"id", "token"})
 
@@ -194,15 +198,24 @@ def _prompt_passcode(method: str) -> str:
 
 
 def _by_userpass(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
-    """Log in like `_by_password`. If that fails, try the password with its final newline, which its hash may have."""
+    """Log in like `_by_password`, but send a final newline: the node tries both forms as one attempt."""
     exact = _parse_exactly(app, arguments, ("username", "password"))
     parameters = {name: without_final_newline(value) for name, value in exact.items()}
-    try:
+    if parameters.get("password", "") in ("", exact.get("password")):
         return _send_password(app, parameters, path)
+    try:
+        return _send_password(app, parameters | {"password": exact["password"]}, path)
     except Unauthenticated:
-        if exact.get("password") == parameters.get("password"):
+        if app.follows(Difference.REQUESTS) or not _node_awaits_upgrade(app):
             raise
-    return _send_password(app, parameters | {"password": exact["password"]}, path)
+    return _send_password(app, parameters, path)
+
+
+def _node_awaits_upgrade(app: App) -> bool:
+    """Return whether the node is known to be so old that it takes a final newline for part of the password."""
+    with suppress(HoldfastError), app.grpc_client(token="", wrap_ttl_s=0, namespace="", max_retries=0) as client:
+        return _VERSION_BEFORE_NEWLINE_RULE.match(client.sys.seal_status().version) is not None
+    return False
 
 
 def _by_password(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:

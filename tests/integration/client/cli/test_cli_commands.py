@@ -3,6 +3,7 @@
 This includes `holdfast kv` on version 1 mounts, on mount paths with several segments, and in namespaces.
 """
 
+import dataclasses
 import json
 from collections.abc import Callable
 from pathlib import Path
@@ -12,6 +13,8 @@ import pytest
 from support.processes.command import CommandResult, run_cli
 from support.processes.running import Running, eventually
 
+from holdfast.client import Client
+from holdfast.client.api_operators import Sys
 from holdfast.proto.errors import ShareRejected
 
 Typed = Callable[..., CommandResult]
@@ -182,6 +185,30 @@ def test_piped_password_logs_in(typed: Typed) -> None:
     for user in ("new", "imported"):
         typed(login + user, stdin="the password\n", token="")
         typed(login + user, stdin="another password\n", token="", code=2)
+
+
+def test_wrong_piped_password_counts_once_towards_the_lockout(typed: Typed) -> None:
+    typed("holdfast auth enable -path=counted userpass")
+    typed("holdfast auth tune -user-lockout-threshold=2 counted")
+    typed("holdfast write auth/counted/users/amy password=-", stdin="the password\n")
+    login = "holdfast login -method=userpass -path=counted -no-store username=amy password=-"
+    for password, code in (("wrong", 2), ("the password", 0), ("wrong", 2), ("wrong", 2), ("the password", 2)):
+        typed(login, stdin=f"{password}\n", token="", code=code)
+
+
+def test_piped_password_logs_in_before_the_nodes_upgrade(typed: Typed, monkeypatch: pytest.MonkeyPatch) -> None:
+    typed("holdfast auth enable -path=older userpass")
+    typed("holdfast write auth/older/users/amy password=-", stdin="the password")
+    # The node appears as 0.9.0, for which a newline is one more character.
+    log_in, read_status = Client.login_userpass, Sys.seal_status
+    monkeypatch.setattr(Sys, "seal_status", lambda self: dataclasses.replace(read_status(self), version="0.9.0"))
+    monkeypatch.setattr(
+        Client,
+        "login_userpass",
+        lambda self, name, password, **options: log_in(self, name, password.replace("\n", "."), **options),
+    )
+    login = "holdfast login -method=userpass -path=older -no-store username=amy password=-"
+    typed(login, stdin="the password\n", token="")
 
 
 def test_final_newline_of_a_value_is_kept_and_shown(typed: Typed) -> None:
