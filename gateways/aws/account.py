@@ -17,6 +17,7 @@ from holdfast.gateways.aws.names import AwsConfig, name_of, path_of, without_suf
 from holdfast.gateways.aws.validation import validation_error
 from holdfast.gateways.common.bodies import check_value_count
 from holdfast.gateways.common.call import Call, data_of, request_of
+from holdfast.gateways.common.misspelled_members import check_member_names
 from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
 
 Handle = Callable[[Request], Awaitable[Response]]
@@ -60,12 +61,15 @@ class Account:
     def parameters[T](self, form: type[T]) -> T:
         """Decode and validate the request's body. Errors never quote it."""
         check_value_count(self._body)
+        body = self._body.removeprefix(_BOM) or b"{}"
         try:
-            return msgspec.json.decode(self._body.removeprefix(_BOM) or b"{}", type=form)
+            parameters = msgspec.json.decode(body, type=form)
+            check_member_names(body, form)
         except msgspec.ValidationError as error:
             raise validation_error(error) from None
         except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             raise aws_error("SerializationException", "the request must be a JSON object in UTF-8") from None
+        return parameters
 
     async def send(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
         """Send a request for a path in the mount, omitting parameters that are None. Raises as `Core.handle`."""

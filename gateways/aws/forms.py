@@ -23,7 +23,7 @@ TagKey = Annotated[str, msgspec.Meta(min_length=1, max_length=128)]
 
 
 class Form(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """The parameters of a request, or a nested object. Unknown parameters are ignored, as in AWS."""
+    """The parameters of a request, or a nested object. Unknown parameters are ignored, unless misspelled."""
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__}>"

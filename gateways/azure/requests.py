@@ -13,6 +13,7 @@ from holdfast.gateways.azure.config import VaultHost
 from holdfast.gateways.common.bodies import check_value_count
 from holdfast.gateways.common.call import Call, timeout_of, token_of
 from holdfast.gateways.common.forms import TooManyFields, parse_form, unquote
+from holdfast.gateways.common.misspelled_members import check_member_names
 from holdfast.gateways.common.validation import describe_validation_error
 from holdfast.proto.errors import InvalidArgument
 
@@ -24,6 +25,8 @@ _OURS = re.compile(
 _VERSION = re.compile(r"7\.[0-9](-preview(\.[0-9])?)?|20[0-9]{2}-[0-9]{2}-[0-9]{2}(-preview)?")
 _ESCAPED = re.compile(r"%[0-9A-Fa-f]{2}")
 _BOM = b"\xef\xbb\xbf"
+_SENT_BY_SDKS = ("hsm",)
+"""The SDK for .NET spells `Hsm` in this way."""
 
 PAGE_SIZE = 25
 """The default and maximum page size, as in Azure."""
@@ -50,12 +53,15 @@ class AzureRequest(msgspec.Struct, frozen=True, kw_only=True):
     def parameters[T](self, form: type[T]) -> T:
         """Decode and validate the JSON body. Raises InvalidArgument, which never quotes the body."""
         check_value_count(self.body)
+        body = self.body.removeprefix(_BOM) or b"{}"
         try:
-            return msgspec.json.decode(self.body.removeprefix(_BOM) or b"{}", type=form)
+            parameters = msgspec.json.decode(body, type=form)
+            check_member_names(body, form, ignored=_SENT_BY_SDKS)
         except msgspec.ValidationError as error:
             raise InvalidArgument(f"invalid request body: {describe_validation_error(error)}", field="body") from None
         except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             raise InvalidArgument("the request's body must be a JSON object in UTF-8", field="body") from None
+        return parameters
 
     def includes_pending(self) -> bool:
         """Return whether a list should include the certificates that await their first version."""

@@ -1,7 +1,7 @@
 """Slips in the sample requests of `support/virtual/races`, whose handlers run: each is harmless, or changes nothing."""
 
 import re
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import Any
@@ -49,18 +49,6 @@ async def try_step(world: World, state: State, step: Step) -> tuple[bool, list[F
     return True, list(flatten([list(stored.values()), outcome.data, outcome.auth, outcome.lease_duration_s]))
 
 
-def list_slips(value: Any) -> Iterator[Any]:
-    """Yield slips for a sample value, by its type."""
-    if isinstance(value, bool):
-        yield from (slip.typed for slip in slips.pasted(str(value).lower(), value)[::2])
-    elif isinstance(value, int):
-        yield value + 0.5
-    elif isinstance(value, str):
-        yield from (slip.typed for slip in slips.pasted(value, value)[::2])
-    elif isinstance(value, list):
-        yield str(value).replace("'", '"')
-
-
 async def check_values(world: World, recording: Recording) -> AsyncIterator[str]:
     """Yield the slips that are rejected but change something, and the durations that act like 0."""
     step = recording.step
@@ -69,7 +57,7 @@ async def check_values(world: World, recording: Recording) -> AsyncIterator[str]
         return await try_step(world, recording.before, replace(step, data={**step.data, name: value}))
 
     for name, sample in step.data.items():
-        for typed in list_slips(sample) if "login" not in step.path else ():  # a lockout counts a failed login
+        for typed in slips.mistype_value(sample) if "login" not in step.path else ():  # a lockout counts a failed login
             is_accepted, facts = await send(name, typed)
             if facts and not is_accepted and step.path not in STORED_DESPITE_AN_ERROR:
                 yield f"{step}: {name}={typed!r} is rejected, but stores {facts[0]}"

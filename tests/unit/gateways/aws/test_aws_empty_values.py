@@ -1,4 +1,4 @@
-"""An empty value in any member of botocore's service description does no more than a well-formed value does."""
+"""An empty value or a slip in any member of botocore's service description does no more than the right value does."""
 
 import json
 import time
@@ -9,6 +9,7 @@ import botocore.session
 import pytest
 from support.clients.boto3_in_process import JsonResponse, json_client
 from support.inputs.empty_values import BLANK, EMPTY, find_locations, format_location, replaced
+from support.inputs.slips import mistype_document
 from support.node.core_node import CoreNode
 
 from holdfast.engines.transit import TransitEngine
@@ -124,14 +125,21 @@ def vary(document: Any) -> Iterator[tuple[str, Any]]:
                 yield f"{format_location(location)}={json.dumps(value)}", replaced(document, location, value)
 
 
-@pytest.mark.parametrize(
+def build_narrow_request(operation: str) -> dict[str, Any]:
+    shape = SERVICE.operation_model(operation).input_shape
+    narrow = {name: sample(shape.members[name]) for name in shape.required_members} | NARROW.get(operation, {})
+    return narrow | ({"SecretId": TARGET} if "SecretId" in shape.members else {})
+
+
+each_operation = pytest.mark.parametrize(
     "operation",
     [pytest.param(name, marks=() if name in SAMPLED else pytest.mark.exhaustive) for name in SERVICE.operation_names],
 )
+
+
+@each_operation
 async def test_empty_member_widens_no_request(operation: str) -> None:
-    shape = SERVICE.operation_model(operation).input_shape
-    narrow = {name: sample(shape.members[name]) for name in shape.required_members} | NARROW.get(operation, {})
-    narrow |= {"SecretId": TARGET} if "SecretId" in shape.members else {}
+    shape, narrow = SERVICE.operation_model(operation).input_shape, build_narrow_request(operation)
     account = await Account().create()
     if operation in NARROW:
         await (await Account().create()).ok(operation, **narrow)
@@ -144,6 +152,42 @@ async def test_empty_member_widens_no_request(operation: str) -> None:
             if effects := await account.attempt(operation, narrow | variant) - allowed:
                 wider[case] = effects
     assert wider.keys() == CLEARING.get(operation, set()), wider
+
+
+@each_operation
+async def test_slip_widens_no_request(operation: str) -> None:
+    shape, narrow = SERVICE.operation_model(operation).input_shape, build_narrow_request(operation)
+    account = await Account().create()
+    expected = await account.attempt(operation, narrow)
+    wider = {}
+    for name, member in shape.members.items():
+        given = {name: narrow.get(name, sample(member))}
+        others = {other: value for other, value in narrow.items() if other != name}
+        allowed = expected | await account.attempt(operation, others | given)
+        for case, variant in mistype_document(given):
+            if effects := await account.attempt(operation, others | variant) - allowed:
+                wider[case] = effects
+    assert not wider
+
+
+@each_operation
+async def test_repeated_request_loses_nothing(operation: str) -> None:
+    account, body = await Account().create(), build_narrow_request(operation)
+    await account.call(operation, body)
+    account.facts = await account.observe()
+    assert not {effect for effect in await account.attempt(operation, body) if effect.startswith("no longer")}
+
+
+async def test_only_a_misspelled_member_is_rejected() -> None:
+    account = await Account().create()
+    body = {"SecretId": TARGET, "SecretString": "new"}
+    response = await account.call("PutSecretValue", body | {"VersionStage": "AWSPENDING"})
+    assert (response.status, "did you mean VersionStages?" in json.dumps(response.body)) == (400, True)
+    assert await account.observe() == account.facts
+    await account.ok("PutSecretValue", **body, VersionStage=None, MemberOfANewerSdk=True)
+    for operation in SERVICE.operation_names:
+        response = await account.call(operation, sample(SERVICE.operation_model(operation).input_shape))
+        assert "did you mean" not in json.dumps(response.body)
 
 
 @pytest.mark.parametrize("form", DENIALS)

@@ -1,4 +1,4 @@
-"""An empty field or path segment of an Azure request does no more than a well-formed one does."""
+"""An empty or mistyped field, or an empty path segment, of an Azure request does no more than the right one does."""
 
 import base64
 import inspect
@@ -14,6 +14,7 @@ from cryptography import x509
 from msgspec import inspect as types
 from support.clients.azure_in_process import new_vault
 from support.inputs.empty_values import BLANK, EMPTY, Location, format_location, replaced
+from support.inputs.slips import mistype_document
 
 from holdfast.gateways.azure.requests import AzureRequest
 
@@ -64,7 +65,7 @@ WRITES = {
     "certificate policy": Write("PATCH", "/certificates/{}/policy", POLICY),
 }
 CREATIONS = {"secrets": SECRET, "keys": KEY, "certificates": CERTIFICATE}
-SAMPLED = ("new key", "certificate policy")
+SAMPLED = ("new secret", "new key", "certificate policy")
 
 CLEARING = ("key_ops=[]", "ekus=[]", "key_usage=[]", "lifetimeActions=[]", 'expiryTime=""')
 """How the cases end in which an empty value means "none"."""
@@ -129,9 +130,12 @@ def find_fields(kind: types.Type, body: Any, location: Location = ()) -> Iterato
             yield from find_fields(kind.value_type, member, (*location, key))
 
 
-@pytest.mark.parametrize(
+each_write = pytest.mark.parametrize(
     "case", [pytest.param(name, marks=() if name in SAMPLED else pytest.mark.exhaustive) for name in WRITES]
 )
+
+
+@each_write
 async def test_empty_field_widens_no_request(case: str, monkeypatch: pytest.MonkeyPatch) -> None:
     write, vault = WRITES[case], await Vault().create()
     forms: dict[bytes, type] = {}
@@ -148,6 +152,32 @@ async def test_empty_field_widens_no_request(case: str, monkeypatch: pytest.Monk
             if rights and rights - allowed:
                 wider[f"{format_location(location)}={json.dumps(value)}"] = rights - allowed
     assert not {name: rights for name, rights in wider.items() if not name.endswith(CLEARING)}
+
+
+@each_write
+async def test_slip_widens_no_request(case: str) -> None:
+    write, vault = WRITES[case], await Vault().create()
+    allowed = await vault.attempt(write, write.body)
+    assert allowed is not None
+    wider = {}
+    for slip, variant in mistype_document(write.body):
+        if rights := (await vault.attempt(write, variant) or set()) - allowed:
+            wider[slip] = rights
+    assert not wider
+
+
+@each_write
+async def test_repeated_request_widens_nothing(case: str) -> None:
+    write, vault = WRITES[case], await Vault().create()
+    allowed = await vault.attempt(write, write.body)
+    status, _ = await vault.azure(write.method, write.path.format(f"object{vault.count}"), write.body)
+    assert status < 500
+    assert await vault.observe(f"object{vault.count}") == allowed
+
+
+async def test_member_that_is_not_misspelled_is_ignored() -> None:
+    azure = await new_vault()
+    await azure.ok("PUT", "/keys/app", {"key": ENCRYPTING_KEY | {"kid": "app"}, "hsm": False, "ofANewerSdk": True})
 
 
 def find_routes() -> Iterator[tuple[str, str]]:
