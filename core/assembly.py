@@ -176,7 +176,7 @@ def build_router(
             events_mount(),
             *mfa_mounts(),
             *approval_mounts(),
-            *Introspection(policies, router.mounted).mounts(),
+            *Introspection(analysis).mounts(),
             *StoredNames(engines, router.find).mounts(),
             *Diagnostics(router.mounted, intake.runtime.on_inconsistent, plugins.check_members).mounts(),
             *AttentionEngine(

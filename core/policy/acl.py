@@ -288,6 +288,11 @@ class Acl:
         union._assemble(parts, tuple(part for acl in acls for part in acl._unresolved), None)  # noqa: SLF001
         return union
 
+    @property
+    def has_denials(self) -> bool:
+        """Whether any rule is a denial, even one whose template has no value."""
+        return bool(self._denials)
+
     def depends_on_subject(self, access: AccessRequest) -> bool:
         """Return whether a templated rule might decide an access, or that to a sibling path, for any subject."""
         paths = [access.path, *filter(None, (access.data_path,))]

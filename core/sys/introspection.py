@@ -6,10 +6,12 @@ filtered. They consume no token use: the CLI looks up the mount before every `kv
 """
 
 import dataclasses
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import holdfast
+from holdfast.core.access.evaluator import Routes, Services
 from holdfast.core.mounts import plugin_help
 from holdfast.core.mounts.built_in import built_in_mounts
 from holdfast.core.mounts.openapi import Mounted, document
@@ -17,14 +19,15 @@ from holdfast.core.mounts.path_help import describe_path, engine_help, mount_tex
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.mounts.router import MountedEngine, SystemMount, specs_in_vault_mode
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import BINARY_TYPE, Mount, MountTable, mount_table
+from holdfast.core.mounts.table import BINARY_TYPE, Mount, mount_table
 from holdfast.core.mounts.tuning import effective_settings
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import presentation_of
 from holdfast.core.policy.acl import Acl
-from holdfast.core.policy.store import StoredPolicies
+from holdfast.core.policy.evaluation import Evaluator
+from holdfast.core.policy.resultant import list_resultant
 from holdfast.core.sys.mounts import describe_mount
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import NotFound, PermissionDenied
@@ -35,13 +38,12 @@ DESCRIBED_MAX = 100
 
 
 class Introspection:
-    """Serves `sys/internal/`. mounted: returns the mounts of a namespace, given its mount table."""
+    """Serves `sys/internal/`."""
 
-    def __init__(
-        self, policies: StoredPolicies, mounted: Callable[[MountTable, Scope], Sequence[MountedEngine]]
-    ) -> None:
-        self._policies = policies
-        self._mounted = mounted
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._policies = services.policies
+        self._mounted = services.mounted
 
     def mounts(self) -> Sequence[SystemMount]:
         """Return the system mounts for `sys/internal/`: path help, the OpenAPI document and the mount list."""
@@ -211,11 +213,22 @@ class Introspection:
         acl = await self._caller_acl(ctx, view)
         if acl is None:
             return Response(data={"root": True, "chroot_namespace": ""})
+        policies, scope = self._policies, ctx.caller.scope
+        ceilings = [await policies.acl(view, scope, one.policies, one.caller.facts) for one in ctx.caller.ceilings]
+        deciders = tuple(partial(policies.apply, one) for one in (acl, *ceilings))
+        namespaces = await stored_namespaces(view)
+
+        async def locate(path: str) -> tuple[Evaluator, str]:
+            place = namespaces.locate(scope.path, path)
+            match = (await Routes.load(self._services, view, place.scope)).match
+            prefix = place.scope.path.removeprefix(scope.path)
+            return Evaluator(deciders=deciders, match=match, prefix=prefix, vault_mode=acl.vault_mode), place.path
+
         exact, globs = dict[str, Any](), dict[str, Any]()
-        async for pattern, rules in paced(acl.merged_rules().items()):
+        async for pattern, capabilities in paced((await list_resultant([acl, *ceilings], locate)).items()):
             is_glob = pattern.endswith("*") or "+" in pattern.split("/")
             key = ctx.caller.scope.path + pattern.removesuffix("*")
-            (globs if is_glob else exact)[key] = {"capabilities": sorted(rules.capabilities)}
+            (globs if is_glob else exact)[key] = {"capabilities": sorted(capabilities)}
         return Response(data={"root": False, "chroot_namespace": "", "exact_paths": exact, "glob_paths": globs})
 
     async def _mount_of(self, ctx: HandlerContext, view: StorageView) -> Response:
