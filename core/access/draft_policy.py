@@ -4,11 +4,15 @@ Nodes return distinct requests with counts, not entries. Each is evaluated with 
 constraint on a hashed value is removed from the deciding rule and recorded as an assumption. A denial is then certain,
 equal assumptions mean no change, and any other assumption of the draft means "unknown". Addresses and times multiply
 the groups, so the log is searched again for them only if a deciding rule has such a condition.
+
+A token's ceilings are in its entries (`auth.limited_by`), and are evaluated with the draft like its own policies.
 """
 
 import asyncio
 import dataclasses
 import enum
+import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from time import monotonic
@@ -19,7 +23,7 @@ import msgspec
 from holdfast.common.hcl import plain
 from holdfast.core.access.evaluator import Evaluation, Routes, Services, Unknowns
 from holdfast.core.access.token_access import load_entity, token_scope
-from holdfast.core.audit_search.lines import parse_address
+from holdfast.core.audit_search.lines import Limit, parse_address
 from holdfast.core.audit_search.messages import DENIED, SUCCESS, Filter, Query, Result
 from holdfast.core.audit_search.parameters import describe_coverage, requested_period, requested_timeout_s
 from holdfast.core.identity.names import add_names
@@ -30,12 +34,14 @@ from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason
 from holdfast.core.policy.conditions import Conditions
-from holdfast.core.policy.evaluation import FilteredList
+from holdfast.core.policy.evaluation import Evaluator, FilteredList
+from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import allows_slashes, policy_name, policy_text
 from holdfast.core.policy_names import POLICY_FOLDER, WRAPPING_POLICY
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.core.vault_mode_setting import is_vault_mode
 from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 DEFAULT_HOURS = 24
@@ -47,6 +53,9 @@ _REQUESTS_PER_ITERATION = 8
 """The number of distinct requests that are evaluated before yielding to other tasks."""
 
 _PUTS = (Operation.CREATE, Operation.UPDATE)
+
+_LOGIN_METADATA = re.compile(r"identity\.entity\.aliases\.[^.}]+\.metadata\.")
+_GROUPS = re.compile(r"identity\.(entity\.)?groups\.")
 
 
 class Change(enum.StrEnum):
@@ -62,6 +71,7 @@ class _Request(NamedTuple):
     """What the audit log shows of a request. The names are those of `lines.GROUP_FIELDS`.
 
     The client's address and the time are loaded only if a rule depends on them, because they multiply the groups.
+    The ceilings are loaded only at a feature level at which every node can group by them.
     """
 
     namespace: str
@@ -77,6 +87,7 @@ class _Request(NamedTuple):
     effect_paths: tuple[str, ...]
     remote_address: str = ""
     minute: str = ""
+    limited_by: str = "[]"
 
 
 _OPTIONAL = tuple(_Request._field_defaults)
@@ -92,6 +103,16 @@ class _Verdict(NamedTuple):
 
 
 _UNCHANGED = _Verdict(Change.UNCHANGED)
+
+
+class _Holder(NamedTuple):
+    """One of the sets of policies that must each allow a request: the token's own, or a ceiling."""
+
+    stored: Acl
+    drafted: Acl
+    subject: Subject | None
+    has_lost_entity: bool
+    """The entity that filled its templates is deleted or disabled."""
 
 
 @dataclass(frozen=True)
@@ -114,7 +135,7 @@ class _Side:
 
 
 async def analyze_draft(services: Services, ctx: HandlerContext, txn: Transaction) -> dict[str, Any]:
-    """Compare a draft with the stored policy of the same name, on the requests of the tokens that had that policy."""
+    """Compare a draft with the stored policy of the same name, on the requests of the tokens that it applied to."""
     deadline = monotonic() + requested_timeout_s(ctx)
     name = policy_name(ctx.data["name"].lower())
     if name in (ROOT_POLICY, WRAPPING_POLICY):
@@ -125,6 +146,8 @@ async def analyze_draft(services: Services, ctx: HandlerContext, txn: Transactio
     draft = await services.policies.compile_draft(name, plain(ctx.data["policy"]), allows_slashes=has_slashes)
     start, end = requested_period(ctx, DEFAULT_HOURS)
     replay = _Replay(services, txn, ctx.scope, await stored_namespaces(txn), name, draft)
+    if await txn.feature_level() >= FeatureLevel.V0_10:
+        replay.needed_fields.add("limited_by")
     while True:  # at most once more for each optional field
         fields = (*_ALWAYS, *sorted(replay.needed_fields))
         query = Query(filter=Filter(policy=name), start=start, end=end, groupings=(fields,))
@@ -202,22 +225,19 @@ class _Replay:
         return verdict
 
     async def _evaluate(self, request: _Request, routes: Routes, operations: tuple[Operation, ...]) -> _Verdict:
-        policies, others = self._services.policies, [name for name in request.policies if name != self._name]
-        stored = await policies.acl(self._txn, self._scope, request.policies)
-        drafted = await policies.combine(self._txn, self._scope, others, self._draft)
-        entity = await load_entity(self._txn, self._scope, request.entity_id)
-        subject = entity.subject if entity else None
+        limits = (Limit(request.policies), *msgspec.json.decode(request.limited_by, type=tuple[Limit, ...]))
+        holders = [await self._load_holder(one.policies, one.entity_id or request.entity_id) for one in limits]
         prefix = routes.scope.path.removeprefix(self._scope.path)
         unknowns = Unknowns(values=True, names=not request.parameters, wrapping=request.outcome != SUCCESS)
         pairs: list[tuple[_Side, _Side]] = []
         for operation in operations:
             sides = []
-            for acl in (stored, drafted):
-                evaluation = Evaluation(policies, acl, subject, prefix, unknowns)
-                outcome = await evaluation.evaluator(routes).explain(_to_access(request, operation))
-                for rule in evaluation.rules:
+            for evaluations in self._begin_evaluations(holders, prefix, unknowns):
+                outcome = await _combine(evaluations, routes).explain(_to_access(request, operation))
+                for rule in (rule for one in evaluations for rule in one.rules):
                     self._note_conditions(rule.conditions)
-                sides.append(_Side(outcome.decision, evaluation.assumptions, frozenset(outcome.list_filters)))
+                assumptions = [assumption for one in evaluations for assumption in one.assumptions]
+                sides.append(_Side(outcome.decision, assumptions, frozenset(outcome.list_filters)))
             pairs.append((sides[0], sides[1]))
         if request.outcome != DENIED:  # the target's state was one in which the stored policies allow the request
             pairs = [pair for pair in pairs if pair[0].level] or pairs
@@ -225,28 +245,56 @@ class _Replay:
         if any(verdict.change is not verdicts[0].change for verdict in verdicts):
             return _Verdict(Change.UNKNOWN, "the audit log does not show whether the request was a create or an update")
         paths = [prefix + path for path in (request.path, *request.effect_paths)]
-        if request.entity_id and entity is None and _depends_on_subject(stored, drafted, paths):
+        if any(one.has_lost_entity and _depends_on_subject((one.stored, one.drafted), paths) for one in holders):
             return _Verdict(Change.UNKNOWN, "a template may match, and the caller's entity is deleted or disabled")
+        if holders[0].has_lost_entity and verdicts[0].change is Change.NEWLY_ALLOWED:
+            return _Verdict(Change.UNKNOWN, "the draft allows it, but the caller's entity is deleted or disabled")
+        is_as_logged = any(before.level for before, _ in pairs) is (request.outcome != DENIED)
+        is_unaffected = is_as_logged and verdicts[0].change is Change.UNCHANGED
+        for holder in holders:
+            stored, drafted = (_find_unlogged(acl, holder.subject, paths) for acl in (holder.stored, holder.drafted))
+            if stored != drafted or (stored and not is_unaffected):
+                return _Verdict(Change.UNKNOWN, "a template may match, and the audit log lacks its value at the login")
         may_be_served = verdicts[0].change is not Change.NEWLY_DENIED and any(after.level for _, after in pairs)
-        if may_be_served and await self._handler_checks_differ(request, routes, (stored, drafted), subject, prefix):
+        if may_be_served and await self._handler_checks_differ(request, routes, holders, prefix):
             return _Verdict(Change.UNKNOWN, "the draft changes the rule on a path that this request affects indirectly")
         return verdicts[0]
 
+    async def _load_holder(self, names: tuple[str, ...], entity_id: str) -> _Holder:
+        policies = self._services.policies
+        stored = drafted = await policies.acl(self._txn, self._scope, names)
+        if self._name in names:
+            others = [name for name in names if name != self._name]
+            drafted = await policies.combine(self._txn, self._scope, others, self._draft)
+        entity = await load_entity(self._txn, self._scope, entity_id)
+        return _Holder(stored, drafted, entity.subject if entity else None, bool(entity_id) and entity is None)
+
+    def _begin_evaluations(
+        self, holders: Sequence[_Holder], prefix: str, unknowns: Unknowns
+    ) -> tuple[list[Evaluation], list[Evaluation]]:
+        """Return an evaluation for each holder with the stored policy, and one for each with the draft."""
+        policies = self._services.policies
+        return (
+            [Evaluation(policies, one.stored, one.subject, prefix, unknowns) for one in holders],
+            [Evaluation(policies, one.drafted, one.subject, prefix, unknowns) for one in holders],
+        )
+
     async def _handler_checks_differ(
-        self, request: _Request, routes: Routes, acls: tuple[Acl, Acl], subject: Subject | None, prefix: str
+        self, request: _Request, routes: Routes, holders: Sequence[_Holder], prefix: str
     ) -> bool:
         """Return whether the rules differ on an object that only the request's handler could name, as in an import."""
         route = routes.match(request.path, Operation(request.operation)) if request.effect_paths else None
         specs = () if route is None else route.spec.operations.values()
         if not any(declared.via.in_handler for spec in specs for declared in spec.effects):
             return False
-        evaluations = [Evaluation(self._services.policies, acl, subject, prefix).evaluator(routes) for acl in acls]
-        for index, path in enumerate(request.effect_paths, 1):
-            before, after = [(await one.decide(AccessRequest(path, Operation.READ))).deciding for one in evaluations]
-            if _restrictions(before) != _restrictions(after):
-                return True
-            if index % _REQUESTS_PER_ITERATION == 0:
-                await asyncio.sleep(0)
+        for pair in zip(*self._begin_evaluations(holders, prefix, Unknowns()), strict=True):
+            evaluators = [one.evaluator(routes) for one in pair]
+            for index, path in enumerate(request.effect_paths, 1):
+                before, after = [(await one.decide(AccessRequest(path, Operation.READ))).deciding for one in evaluators]
+                if _restrictions(before) != _restrictions(after):
+                    return True
+                if index % _REQUESTS_PER_ITERATION == 0:
+                    await asyncio.sleep(0)
         return False
 
     def _judge(self, request: _Request, before: _Side, after: _Side) -> _Verdict:
@@ -277,6 +325,12 @@ class _Replay:
             self.needed_fields.add("minute")
 
 
+def _combine(evaluations: Sequence[Evaluation], routes: Routes) -> Evaluator:
+    """Return the evaluator for a token's own policies, which come first, and its ceilings."""
+    own, *ceilings = evaluations
+    return own.evaluator(routes, [ceiling.decide for ceiling in ceilings])
+
+
 def _to_access(request: _Request, operation: Operation) -> AccessRequest:
     parameters = msgspec.json.decode(request.parameters or "{}")
     if not operation.writes and parameters == {"watch": True}:  # the mark of a watch, which is authorized like a read
@@ -296,8 +350,21 @@ def _restrictions(rule: MergedRules | None) -> object:
     return rule and dataclasses.replace(rule, sources=())
 
 
-def _depends_on_subject(stored: Acl, drafted: Acl, paths: list[str]) -> bool:
+def _depends_on_subject(acls: Sequence[Acl], paths: list[str]) -> bool:
     """Return whether a template might match one of the paths."""
-    return any(
-        acl.depends_on_subject(AccessRequest(path, Operation.READ)) for acl in (stored, drafted) for path in paths
-    )
+    return any(acl.depends_on_subject(AccessRequest(path, Operation.READ)) for acl in acls for path in paths)
+
+
+def _find_unlogged(acl: Acl, subject: Subject | None, paths: list[str]) -> set[tuple[str, frozenset[Capability]]]:
+    """Return the templated rules that might match one of the paths with a value that the stored entity does not have.
+
+    A token has the alias metadata of its own login, and some ceilings have the lapsed groups as well.
+    """
+    if subject is None:
+        return set()
+    return {
+        (rule.pattern, rule.capabilities)
+        for rule in (source.rule for source in acl.unfilled)
+        if (_LOGIN_METADATA.search(rule.pattern) or (subject.lapsed_groups and _GROUPS.search(rule.pattern)))
+        and _depends_on_subject([Acl({"": [rule]})], paths)
+    }

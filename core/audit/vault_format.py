@@ -10,7 +10,7 @@ a token's metadata.
 import base64
 import hashlib
 import re
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence, Set
 from typing import Any
 from urllib.parse import unquote_plus
 
@@ -43,9 +43,18 @@ _TOKEN_NOT_FOUND = {
 
 
 def describe_caller(
-    hasher: Hasher, token: str, entry: TokenEntry | None, identity_policies: Sequence[str], namespace_id: str = ""
+    hasher: Hasher,
+    token: str,
+    entry: TokenEntry | None,
+    identity_policies: Sequence[str],
+    namespace_id: str = "",
+    lapsed_policies: Collection[str] = (),
 ) -> AuditCaller:
-    """Build the caller part of an entry. entry: None if the token is not valid. namespace_id: the token's."""
+    """Build the caller part of an entry.
+
+    entry: None if the token is not valid. namespace_id: the token's.
+    lapsed_policies: those of the groups in which its entity's membership has lapsed.
+    """
     hashed_token = hasher.hash(token)
     if entry is None:
         auth = _present(client_token=hashed_token, token_type="default")  # noqa: S106
@@ -64,6 +73,9 @@ def describe_caller(
         token_issue_time=_issue_time(entry),
         remaining_uses=entry.num_uses,
         token_namespace=namespace_id,
+        limited_by=_describe_limits(entry, identity_policies, lapsed_policies)
+        if entry.ceilings or lapsed_policies
+        else (),
     )
     in_request = _encode_fields(
         client_id=entry.entity_id or _client_id(entry.policies, namespace_id or ROOT.id),
@@ -72,6 +84,18 @@ def describe_caller(
     )
     encoded = bytes(memoryview(_json(auth)))  # it is cached, and the encoder's result has spare capacity
     return AuditCaller(hashed_token, entry.policies, msgspec.Raw(encoded), in_request)
+
+
+def _describe_limits(
+    entry: TokenEntry, identity_policies: Sequence[str], lapsed_policies: Collection[str]
+) -> list[dict[str, Any]]:
+    """Describe the further sets of policies that must each allow a request, as `with_identity` derives them."""
+    ceilings = entry.ceilings or ()
+    sets = [(one.policies if one.entity_id else (*one.policies, *identity_policies), one.entity_id) for one in ceilings]
+    if lapsed_policies:
+        with_entity = (entry.policies, *(one.policies for one in ceilings if not one.entity_id))
+        sets += [((*names, *identity_policies, *lapsed_policies), "") for names in with_entity]
+    return [_present(policies=sorted(set(names)), entity_id=entity_id) for names, entity_id in sets]
 
 
 def _scrub_metadata(hasher: Hasher, metadata: Mapping[str, str] | None) -> Mapping[str, str] | None:

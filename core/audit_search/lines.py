@@ -35,6 +35,14 @@ MALFORMED = (msgspec.MsgspecError, ValueError, RecursionError)
 """The errors that parsing a damaged line can raise."""
 
 
+class Limit(msgspec.Struct, frozen=True, gc=False):
+    """A set of policies that must allow a token's requests too: its creator's, or one with lapsed groups."""
+
+    policies: tuple[str, ...] = ()
+    entity_id: str = ""
+    """The entity that fills the templates, if it is not the token's."""
+
+
 class _Auth(msgspec.Struct, frozen=True, gc=False):
     client_token: str = ""
     accessor: str = ""
@@ -44,6 +52,13 @@ class _Auth(msgspec.Struct, frozen=True, gc=False):
     entity_id: str = ""
     identity_policies: tuple[str, ...] = ()
     token_namespace: str = ""
+    limited_by: tuple[Limit, ...] = ()
+
+    def is_subject_to(self, policy: str) -> bool:
+        """Return whether the token has a policy, or is limited by it."""
+        if policy in self.policies or policy in self.identity_policies:
+            return True
+        return any(policy in limit.policies for limit in self.limited_by)
 
     @property
     def hashed_accessor(self) -> str:
@@ -186,6 +201,7 @@ GROUP_FIELDS: Mapping[str, Callable[[Line], Any]] = {
     # The remaining fields are for access analysis.
     "policies": attrgetter("policies"),
     "token_namespace": attrgetter("auth.token_namespace"),
+    "limited_by": lambda line: msgspec.json.encode(line.auth.limited_by).decode(),
     "parameters": _describe_parameters,
     "wrap_ttl": attrgetter("response.wrap_info.ttl"),
     "awaits_approval": lambda line: bool(line.response.wrap_info.ttl) and not line.request.wrap_ttl,
@@ -237,7 +253,7 @@ class Matcher:
             self._require("outcome", filter_.outcome, b"" if filter_.outcome in (SUCCESS, UNKNOWN) else b',"error')
         if policy := filter_.policy:
             self.needles.append(msgspec.json.encode(policy))
-            self._conditions.append(lambda line: policy in line.auth.policies or policy in line.auth.identity_policies)
+            self._conditions.append(lambda line: line.auth.is_subject_to(policy))
         if filter_.namespace or not filter_.recursive:
             self._require_namespace(filter_)
         if filter_.path:

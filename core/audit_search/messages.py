@@ -38,7 +38,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     child, child_paths: the full path of the namespace with which `path` begins, and the spellings of the rest.
     accessor, token: hashes.
     network: a CIDR block.
-    policy: the name of a policy that the caller had.
+    policy: the name of a policy that the caller had, or was limited by.
     """
 
     namespace: str = ""

@@ -57,8 +57,9 @@ class Session:
     def describe(self, hasher: Hasher, token: str) -> AuditCaller:
         """Return the caller part of this token's audit entries."""
         if self._audit_caller is None or self._hasher is not hasher:
+            lapsed = () if self.token.identity is None else self.token.identity.restrictions
             self._audit_caller = describe_caller(
-                hasher, token, self.token.entry, self.identity_policies, self.token.scope.id
+                hasher, token, self.token.entry, self.identity_policies, self.token.scope.id, lapsed
             )
             self._hasher = hasher
         return self._audit_caller

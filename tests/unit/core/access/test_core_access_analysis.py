@@ -303,6 +303,37 @@ async def test_a_draft_is_unknown_only_where_it_depends_on_a_hidden_value(
         assert (effect["requests"], changes(effect).get(f"update {CREATE}")) == (1, expected)
 
 
+@pytest.mark.parametrize("route", ["create", "create/orphans"])
+async def test_a_draft_applies_the_policies_of_a_tokens_creator(tmp_path: Path, route: str) -> None:
+    async with audited_node(tmp_path) as node:
+        stored = rule("auth/token/*", "update") + rule("secret/data/a", "read")
+        await node.write_policy("app", stored)
+        await node.write_policy("limit", rule("secret/data/b", "deny") + rule(OWN_FOLDER, "deny"))
+        await node.ask("update", "auth/token/roles/orphans", {"orphan": True})
+        creator = await log_in(node, "ann", "app")
+        await node.ask("update", "identity/entity/name/ann", {"policies": ["limit"]})
+        child = await node.auth(f"auth/token/{route}", {"policies": ["app"]}, token=creator["client_token"])
+        for name in ("a", "b", "c", "users/ann/a"):
+            await node.attempt("read", f"secret/data/{name}", token=child["client_token"])
+        wider = await node.analyze("policy", name="app", policy=stored + rule("secret/data/*", "read"))
+        assert changes(wider) == {"read secret/data/c": "newly_allowed"}
+        stricter = await node.analyze(
+            "policy", name="limit", policy=rule("secret/*", "deny") + rule("secret/data/a", "deny")
+        )
+        assert changes(stricter) == {"read secret/data/a": "newly_denied"}
+
+
+async def test_a_draft_is_unknown_for_a_disabled_entity_and_for_the_metadata_of_a_login(tmp_path: Path) -> None:
+    async with audited_node(tmp_path) as node:
+        token = (await log_in(node, "ann", "app"))["client_token"]
+        await node.attempt("read", "secret/data/a", token=token)
+        template = rule("secret/data/{{identity.entity.aliases.auth_userpass_0.metadata.team}}", "read")
+        assert changes(await node.analyze("policy", name="app", policy=template)) == {"read secret/data/a": "unknown"}
+        await node.ask("update", "identity/entity/name/ann", {"disabled": True})
+        effect = await node.analyze("policy", name="app", policy=rule("secret/*", "read"))
+        assert changes(effect)["read secret/data/a"] == "unknown"
+
+
 FILTER = 'list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"'
 
 
