@@ -122,6 +122,8 @@ def test_replication_shows_primary_lag_and_secondary_readiness(ui: Ui, api: Api)
 def test_snapshot_download_and_confirmed_restore(ui: Ui, tmp_path: Path) -> None:
     schedule = {"target": str(tmp_path / "snapshots"), "interval": "1h", "keep": 24}
     with running_cluster(1, configured(snapshots=schedule)) as single, single.client() as client:
+        # A node saves one snapshot at a time, so the first scheduled one could collide with those below.
+        eventually(lambda: any(tmp_path.rglob("*.hfsnap")), "the first scheduled snapshot is saved")
         page = ui.open("/cluster/snapshots", token=single.token, node=single.cluster.nodes[0])
         expect(stat(page, "Retained")).to_contain_text("of 24")
         ui.check("snapshots")
