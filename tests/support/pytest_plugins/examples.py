@@ -15,9 +15,11 @@ _constants_found = providers._get_local_constants
 def depend_on_the_test_alone() -> None:
     """Stop Hypothesis from drawing constants from imported modules, except in randomized profiles.
 
-    Otherwise the examples would change with every source file, and with the selection of tests.
+    Otherwise the examples would change with every source file, and with the selection of tests. Finding the constants
+    also parses most of the product.
     """
-    none = providers._local_constants
+    none = providers._EMPTY_CONSTANTS
+    providers._get_imported_constants = lambda _modules: none  # only a deterministic test calls it
     providers._get_local_constants = lambda: none if settings().derandomize else _constants_found()
 
 
