@@ -249,7 +249,7 @@ class LocalCluster:
                         break
                 if time.monotonic() > deadline:
                     raise LocalClusterError(f"the workers of {node.node_id} did not start:\n{node.log_tail()}")
-                time.sleep(0.1)
+                time.sleep(0.5)  # a scrape takes CPU time from the starting workers
 
     def leader(self) -> LocalNode | None:
         """Return the node that reports being the leader, or None."""

@@ -205,9 +205,13 @@ def reset_cluster(running: Running) -> None:
         client.logical.write("sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
 
 
-def eventually(condition, what: str, deadline_s: float = DEADLINE_S, *, every_s: float = 0.05):
-    """Wait until `condition()` is truthy, and return its value. Cluster errors are retried."""
-    end = time.monotonic() + deadline_s
+def eventually(condition, what: str, deadline_s: float = DEADLINE_S, *, every_s: float | None = None):
+    """Wait until `condition()` is truthy, and return its value. Cluster errors are retried.
+
+    Without `every_s`, the pauses grow, because polling takes CPU time from whatever the test waits for.
+    """
+    began = time.monotonic()
+    end = began + deadline_s
     last: Exception | None = None
     while time.monotonic() < end:
         try:
@@ -215,7 +219,7 @@ def eventually(condition, what: str, deadline_s: float = DEADLINE_S, *, every_s:
                 return value
         except errors.HoldfastError as problem:
             last = problem
-        time.sleep(every_s)
+        time.sleep(min(0.05 + (time.monotonic() - began) / 5, 0.3) if every_s is None else every_s)
     raise AssertionError(f"{what}: not within {deadline_s:.0f} s (last error: {last!r})")
 
 
