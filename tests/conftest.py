@@ -2,7 +2,7 @@
 coroutine test."""
 
 import asyncio
-import gc
+import functools
 import inspect
 import os
 import signal
@@ -11,6 +11,7 @@ from collections.abc import Coroutine, Iterator
 from typing import Any
 
 import pytest
+from botocore.loaders import JSONFileLoader
 from hypothesis import settings
 from support.pytest_plugins.cheap_secrets import hash_quickly, keys_made_before
 from support.pytest_plugins.examples import USUALLY, depend_on_the_test_alone
@@ -23,6 +24,7 @@ from holdfast.core.audit.broker import AuditBroker
 pytest_plugins = [
     "support.pytest_plugins.prerequisites",
     "support.pytest_plugins.no_clouds",
+    "support.pytest_plugins.garbage",
     "support.pytest_plugins.isolation",
     "support.pytest_plugins.modes",
     "support.pytest_plugins.root_tokens",
@@ -62,6 +64,9 @@ AuditBroker.__init__.__kwdefaults__["deadline_s"] = 60.0
 
 hash_quickly()
 
+# Each session of the AWS SDK would parse several megabytes of the same service descriptions.
+JSONFileLoader.load_file = staticmethod(functools.cache(JSONFileLoader().load_file))
+
 # Without credentials, the AWS SDK in this process and in its nodes would ask the machine's metadata service for some.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 # Nor may Google's SDK use that service, or the developer's own login.
@@ -74,18 +79,6 @@ def pytest_runtest_teardown() -> None:
     """A test must not inherit the addresses of another."""
     NODE_NAMES.reset()
     SERVER_NAMES.reset()
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_collection() -> Iterator[object]:
-    """Exempt imported modules and collected tests from garbage collection: they last as long as the process."""
-    gc.disable()
-    try:
-        return (yield)
-    finally:
-        gc.freeze()
-        gc.set_threshold(50_000)  # with the default, collections take a sixth of the unit tests' CPU time
-        gc.enable()
 
 
 @pytest.hookimpl(wrapper=True)

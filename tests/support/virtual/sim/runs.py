@@ -65,14 +65,11 @@ LIVES_IN_MEMORY = 10
 
 @contextmanager
 def _collected_between_lives() -> Iterator[None]:
-    gc.collect()
-    gc.freeze()
     gc.disable()
     try:
         yield
     finally:
         gc.enable()
-        gc.unfreeze()
 
 
 def missing(total: Counter[str]) -> list[str]:
