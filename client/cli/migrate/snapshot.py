@@ -23,7 +23,9 @@ EXIT_NOT_VERIFIED = 5
 @key_options
 @accepted_option
 @click.option(
-    "--dry-run", is_flag=True, help="Only check that the snapshot can be read. `migrate rehearse` predicts the import."
+    "--dry-run",
+    is_flag=True,
+    help="Only read the snapshot, and name the objects whose effect changes. `migrate rehearse` predicts the import.",
 )
 @click.option("--verify", is_flag=True, help="Then do what `migrate verify -snapshot` does, with Vault at VAULT_ADDR.")
 @click.option(
@@ -90,8 +92,10 @@ def vault_snapshot(
         vault = stack.enter_context(verification.connect_to_vault(app, "", line)) if verify else None
         barrier = stack.enter_context(unlock(app, stream, key_files, seal_config, line))
         consul = stack.enter_context(sources.connect_to_consul(app, barrier, line.print_message)) if verify else None
-        report = importer.plan_import(barrier, line.print_message, plugins)
-        if client is not None:
+        if client is None:
+            report = importer.dry_run_import(barrier, line.print_message)
+        else:
+            report = importer.plan_import(barrier, line.print_message, plugins)
             importer.begin_import(client, barrier)
             try:
                 report = importer.run_import(client, barrier, report, concurrency, line.print_message)

@@ -11,6 +11,7 @@ from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import SnapshotError
 from holdfast.client.migration.snapshot.layout import is_openbao
 from holdfast.client.migration.snapshot.manifest import Manifest
+from holdfast.client.migration.snapshot.planned_objects import PlannedObjects
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.client.migration.snapshot.runner import run_translators
@@ -18,6 +19,7 @@ from holdfast.client.migration.snapshot.scope import Step
 from holdfast.client.migration.snapshot.seals import Seal, SealConfig
 from holdfast.client.migration.snapshot.translators.catalog import Catalog, Plugin
 from holdfast.client.upgrade.survey import read_inventory
+from holdfast.common.migration.inventory import Fetch
 from holdfast.common.migration.stricter.findings import find_changed_effects
 from holdfast.proto.errors import FailedPrecondition
 
@@ -50,7 +52,7 @@ def open_snapshot(
 
 
 def plan_import(barrier: Barrier, progress: Progress = lambda _: None, plugins: Catalog | None = None) -> Report:
-    """Translate the snapshot without a cluster, and return the report of a dry run."""
+    """Translate the snapshot without a cluster, to find what would stop the import before it begins."""
     return run_translators(
         barrier,
         None,
@@ -58,6 +60,22 @@ def plan_import(barrier: Barrier, progress: Progress = lambda _: None, plugins: 
         progress=lambda done: progress(f"Checked {done:,} objects"),
         plugins=plugins,
     )
+
+
+def dry_run_import(barrier: Barrier, progress: Progress = lambda _: None) -> Report:
+    """Translate the snapshot without a cluster, and also name the objects whose effect would change."""
+    planned = PlannedObjects(strict_rules=is_openbao(Records.open(barrier)))
+    report = run_translators(
+        barrier, planned.add, now=datetime.now(UTC), progress=lambda done: progress(f"Checked {done:,} objects")
+    )
+    report.dry_run = True
+    _add_changed_effects(report, planned.fetch, progress)
+    return report
+
+
+def _add_changed_effects(report: Report, fetch: Fetch, progress: Progress) -> None:
+    progress("Finding the objects that have another effect than in Vault")
+    report.findings += find_changed_effects(fetch, lambda difference: difference.advice)
 
 
 def read_catalog(client: Client) -> Catalog:
@@ -103,8 +121,7 @@ def run_import(
     except SnapshotError as error:  # the exit code of a local error would claim that nothing was changed
         raise FailedPrecondition(error.message) from error
     manifest.store(client, barrier)
-    progress("Finding the objects that have another effect than in Vault")
-    report.findings += find_changed_effects(partial(read_inventory, client), lambda difference: difference.advice)
+    _add_changed_effects(report, partial(read_inventory, client), progress)
     finish_import(client, report)
     return report
 

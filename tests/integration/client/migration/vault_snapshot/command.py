@@ -16,6 +16,9 @@ NAME, VALUE = "name-that-must-stay-hidden", "value-that-must-stay-hidden"
 def fill(vault: RaftVault, stack: ExitStack) -> None:
     vault.write("sys/mounts/command", type="kv")
     vault.write(f"command/{NAME}", password=VALUE)
+    rules = 'path "command/shop/*" { capabilities = ["read"] }\npath "command/+/prod/*" { capabilities = ["deny"] }'
+    vault.write("sys/policies/acl/command", policy=rules)
+    vault.write("auth/token/roles/command", token_period="1h")
 
 
 class TestCommand:
@@ -25,6 +28,16 @@ class TestCommand:
     def test_every_step_can_be_repeated_after_an_interruption(self, imported: Any) -> None:
         assert imported.report["findings"] == imported.interrupted_report["findings"]
         assert imported.report["imported"] == imported.interrupted_report["imported"]
+
+    def test_a_dry_run_names_the_same_changed_effects(self, imported: Any, vault: RaftVault) -> None:
+        def select(report: dict[str, Any]) -> set[tuple[str, ...]]:
+            found = (one for one in report["findings"] if one["kind"].startswith("changed effect"))
+            return {(one["name"], one["kind"], one["reason"]) for one in found}
+
+        command = "-format=json migrate vault-snapshot -dry-run"
+        planned = select(imported.holdfast.run(command, str(imported.snapshot), stdin="\n".join(vault.keys[1:])).json)
+        assert {name for name, *_ in planned} >= {"sys/policies/acl/command", "auth/token/roles/command"}
+        assert planned == select(imported.report)
 
     def test_every_record_that_vault_wrote_is_accounted_for(self, imported: Any) -> None:
         assert [finding for finding in imported.findings() if finding["kind"] == "storage entry"] == []
