@@ -485,6 +485,12 @@ class DatabaseEngine:
                     return
             except InvalidArgument:
                 pass  # the stored URL never worked, so it sets no precedent
+        if "tls" in driver.parameters:
+            raise InvalidArgument(
+                "the connection names no TLS mode, so passwords would be sent unencrypted: set tls=true and ca_cert. To"
+                " connect without TLS, set tls=false, or only insecure_tls=true in Terraform, which omits tls=false",
+                field="tls",
+            )
         raise InvalidArgument(
             "connection_url names no TLS mode, so the server would not be verified and passwords could be read: add"
             " sslmode=verify-full for PostgreSQL, tls=true for MySQL or MongoDB, or set tls_ca. To connect without"

@@ -13,7 +13,7 @@ import msgspec
 import redis
 import structlog
 
-from holdfast.common.insecure import Risk
+from holdfast.common.insecure import Risk, is_loopback
 from holdfast.common.network.connect import tls_handshake, verifies_name
 from holdfast.common.tls import client_context, describe_failure, tls_reason
 from holdfast.core.outbound.destinations import join_address
@@ -81,8 +81,10 @@ class RedisDriver:
     def build_login_url(self, config: Config) -> str:
         return config.connection_url  # unused: the login comes from `username` and `password`
 
-    def lacks_tls_mode(self, config: Config) -> bool:  # noqa: ARG002
-        return False  # it has no URL, and Terraform's provider cannot send tls=false
+    def lacks_tls_mode(self, config: Config) -> bool:
+        server = _parse_server(config)
+        # Terraform's provider omits tls=false, so insecure_tls=true also accepts an unverified server.
+        return not ("tls" in config.settings or server.insecure_tls or is_loopback(server.host))
 
     def risks(self, config: Config) -> list[Risk]:
         server = _parse_server(config)

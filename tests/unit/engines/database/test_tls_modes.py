@@ -4,6 +4,7 @@ import pytest
 from support.node.engines import database_node, rotation_node
 
 from holdfast.engines.database.postgresql import PostgresDriver
+from holdfast.engines.database.redis import RedisDriver
 from holdfast.proto.errors import InvalidArgument
 
 POSTGRESQL = "postgresql://{{username}}:{{password}}@%s/app"
@@ -44,3 +45,18 @@ async def test_a_rotator_for_a_remote_address_needs_a_mode(address: dict[str, st
     node = await rotation_node(type="postgresql", hosts=["127.0.0.1"])
     with pytest.raises(InvalidArgument, match="names no TLS mode"):
         await node.ask("update", "secret/rotators/default", {"type": "postgresql", **address})
+
+
+@pytest.mark.parametrize("mode", [{"tls": False}, {"insecure_tls": True}])
+async def test_a_remote_redis_needs_a_mode(mode: dict[str, bool]) -> None:
+    local = {"plugin_name": "redis-database-plugin", "host": "127.0.0.1", "port": 6379}
+    local |= {"username": "admin", "password": "secret", "verify_connection": False}
+    remote = {**local, "host": "cache.example"}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(RedisDriver, "lacks_tls_mode", lambda _self, _config: False)
+        node = await database_node(stored=remote)
+    for name, data in (("stored", remote), ("local", local), ("main", remote | mode)):
+        await node.ask("update", f"database/config/{name}", data)
+    for name in ("new", "local", "stored"):
+        with pytest.raises(InvalidArgument, match="names no TLS mode"):
+            await node.ask("update", f"database/config/{name}", {**local, "host": "other.example"})
