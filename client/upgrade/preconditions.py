@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from holdfast.client.feature_levels import FLOOR_LEVEL, NEWEST_LEVEL
 from holdfast.client.upgrade.check import Check, Findings, Outage, Required
 from holdfast.client.upgrade.survey import Survey
-from holdfast.common.migration.stricter.trust import IdentityUse, find_identity_users
+from holdfast.common.migration.stricter.trust import IdentityUse, find_identity_users, find_plugin_users
 
 
 def find_outdated(survey: Survey) -> Findings:
@@ -79,10 +79,11 @@ def find_lost_identities(survey: Survey) -> Findings:
     """Find the mounts that stop working at level 9, because node.yaml does not list their namespace."""
     if survey.feature_level["level"] >= NEWEST_LEVEL:
         return
-    users = [mount for mount, use in find_identity_users(survey) if use is IdentityUse.YES]
+    users = [(mount, mount.path) for mount, use in find_identity_users(survey) if use is IdentityUse.YES]
+    users += find_plugin_users(survey)
     listed = survey.valid_node()["cloud_identity_namespaces"] if users and survey.config is not None else ()
     allowed = {f"{path.strip('/')}/" for path in listed}
-    yield from (Outage(mount.path) for mount in users if mount.namespace not in allowed)
+    yield from (Outage(path) for mount, path in users if mount.namespace not in allowed)
 
 
 PRECONDITIONS = (
@@ -116,9 +117,9 @@ PRECONDITIONS = (
     Check(
         "lost cloud identity",
         find_lost_identities,
-        "At level 9 these mounts lose the node's cloud identity: give them credentials, or add their namespaces to"
-        " cloud_identity_namespaces as you upgrade each node. 0.9.0 rejects that key, so pass a copy of the file with"
-        " it to -config.",
+        "At level 9 these mounts lose the node's cloud identity, or their binary plugin. Give a built-in engine its"
+        " own credentials, or add the namespace to cloud_identity_namespaces as you upgrade each node. 0.9.0 rejects"
+        " that key, so pass a copy of the file with it to -config.",
     ),
     Check("stored objects", find_new_diagnoses, "The new release's diagnose reports these: correct them first."),
 )

@@ -28,6 +28,7 @@ from holdfast.core.mounts.table import (
     encode_next_table,
     mount_table,
 )
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.plugin import records
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.core.plugin_host.connection import Connection
@@ -38,6 +39,7 @@ from holdfast.proto.errors import FailedPrecondition, NotLeader, OutcomeUnknown,
 from holdfast.proto.v1 import plugin_backend_pb2 as pb
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
+from holdfast.storage.view import View
 
 CALL_S = 90.0
 """The time after which a plugin that has not responded is restarted, in seconds. It is Vault's request timeout."""
@@ -145,8 +147,14 @@ class Backends:
         """Return whether this cluster runs a mount's plugin."""
         return (location.mount.local or not self.is_secondary()) and await is_activated(self.transaction())
 
-    async def get(self, location: Location) -> Backend:
+    async def is_allowed(self, location: Location) -> bool:
+        """Return whether a mount's namespace may use its plugin for more than revocations."""
+        return await cloud_identity.is_allowed(View(self.transaction(), location.prefix))
+
+    async def get(self, location: Location, *, is_revocation: bool = False) -> Backend:
         """Return a mount's running plugin. Raises a HoldfastError if this node must not or cannot run it."""
+        if not (is_revocation or await self.is_allowed(location)):
+            raise FailedPrecondition(cloud_identity.NO_PLUGINS)
         if self.is_secondary() and not location.mount.local:
             raise FailedPrecondition(
                 "a secondary runs binary plugins only for local mounts: send the request to the primary"
@@ -175,11 +183,12 @@ class Backends:
         return bool(self._running)
 
     async def stop_unused(self) -> None:
-        """Stop the plugins that this cluster must not run, and those of disabled mounts once they are idle."""
+        """Stop the plugins that this cluster must not run, and those that may only revoke once they are idle."""
         locations = await self.locations()
         for uuid, backend in list(self._running.items()):
+            only_revokes = uuid not in locations or not await self.is_allowed(backend.location)
             is_idle, backend.is_used = not (backend.is_used or backend.connection.is_busy), False
-            if (uuid not in locations and is_idle) or backend.is_secondary != self.is_secondary():
+            if (only_revokes and is_idle) or backend.is_secondary != self.is_secondary():
                 await self._stop(backend)
 
     async def _stop_outdated(self, location: Location) -> Location:
@@ -224,9 +233,10 @@ class Backends:
             del self._running[uuid]
 
     async def _set_up(self, location: Location, connection: Connection) -> Backend:
-        only_revokes = current_permit() is not None
-        if not only_revokes:
+        has_permit = current_permit() is not None
+        if not has_permit:
             await check_activated(self.transaction())
+        only_revokes = has_permit or not await self.is_allowed(location)
         owner = self.runtime.random_bytes(16)
         storage = PluginStorage(self.consensus, self.barrier, location.prefix, owner, lambda: connection.closed)
         system = SystemView(

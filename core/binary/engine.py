@@ -14,6 +14,7 @@ from holdfast.core.binary.backends import Backends
 from holdfast.core.binary.location import Location, connection_of
 from holdfast.core.binary.translation import SECOND, data_of, plugin_error
 from holdfast.core.mounts.table import BINARY_TYPE, BinaryPlugin, Kind, Mount, SpecialPaths
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.internal.context import Compute, run_without_thread
 from holdfast.core.plugin.leasing import BINARY_PRIVATE_BYTES_MAX, ImportedLease, LeaseContext, RenewalRejected
@@ -106,8 +107,10 @@ class BinaryEngine:
         """Revoke a lease's secret."""
         data_of(await self._call_for_lease("revoke", context))
 
-    async def renew(self, context: LeaseContext, view: StorageView, /) -> NewLease | None:  # noqa: ARG002
+    async def renew(self, context: LeaseContext, view: StorageView, /) -> NewLease | None:
         """Renew a lease's secret."""
+        if not await cloud_identity.is_allowed(view):
+            raise RenewalRejected(cloud_identity.NO_PLUGINS)
         reply = await _once(context.compute, context.lease_id, partial(self._call_for_lease, "renew", context))
         try:
             data_of(reply, is_plain=True)
@@ -127,7 +130,7 @@ class BinaryEngine:
         secret.terms.ttl = context.ttl_s * SECOND
         secret.terms.issued.FromDatetime(context.issued)
         request = location.request(operation, context.path, secret=secret, data_json=context.private["data_json"])
-        return await (await self.backends.get(location)).handle(request)
+        return await (await self.backends.get(location, is_revocation=operation == "revoke")).handle(request)
 
     async def import_lease(self, lease: ImportedLease, view: StorageView, /) -> Mapping[str, Any]:  # noqa: ARG002
         """Return the private data of a lease from Vault."""
@@ -163,6 +166,8 @@ class BinaryEngine:
 
     async def _roll_back(self, location: Location) -> None:
         try:
+            if not await self.backends.is_allowed(location):
+                return
             reply = await (await self.backends.get(location)).handle(location.request("rollback", ""))
             if reply.error.kind != translation.UNSUPPORTED_OPERATION:
                 data_of(reply)

@@ -3,6 +3,9 @@
 Whoever configures such a mount gets that identity's rights, so only the root namespace and those that node.yaml lists
 may. A mount can still revoke what it has issued. Its namespace is taken from its storage, which a request, a renewal
 and a periodic task all have.
+
+A binary plugin can ask the metadata service or read the pod's token, and no variable stops every program from doing so.
+It therefore runs only in those namespaces too.
 """
 
 import json
@@ -19,6 +22,11 @@ from holdfast.storage.view import View, transaction_of
 NOT_ALLOWED = (
     "this namespace may not use the node's cloud identity: write credentials to the mount's configuration, or ask an"
     " operator to add the namespace to cloud_identity_namespaces in node.yaml"
+)
+
+NO_PLUGINS = (
+    "this namespace may not use binary plugins, because they can act with the node's cloud identity: use the plugin in"
+    " the root namespace, or ask an operator to add this one to cloud_identity_namespaces in node.yaml"
 )
 
 _VARIABLE = "HOLDFAST_CLOUD_IDENTITY_NAMESPACES"

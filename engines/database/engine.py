@@ -85,6 +85,7 @@ from holdfast.engines.database.records import (
     Role,
     Statements,
     StaticRole,
+    check_plugin_allowed,
     connection,
     credential_config,
     find,
@@ -439,6 +440,7 @@ class DatabaseEngine:
         name = ctx.fields["name"]
         before = await find(view, CONFIG, name, Config)
         after = await self._build_config(ctx, before, checks_unused=True)
+        await check_plugin_allowed(view, after)
         await self._check_tls_mode(before, after)
         repointing = _find_repointing(name, before, after)
         warnings = await repointing.warn(view) if repointing else ()
@@ -598,6 +600,7 @@ class DatabaseEngine:
         async for name in paced(await all_names(view, CONFIG)):
             config = await find(view, CONFIG, name, Config)
             if config is not None and config.plugin_name == ctx.fields["plugin"]:
+                await check_plugin_allowed(view, config)
                 configs[name] = config
 
         async def verify(context: SideEffectContext) -> None:
@@ -778,6 +781,10 @@ class DatabaseEngine:
                 "the lease's connection no longer exists or no longer allows its role: see allowed_roles in"
                 " config/<name>"
             )
+        try:
+            await check_plugin_allowed(view, config)
+        except FailedPrecondition as error:
+            raise RenewalRejected(error.message) from None
         terms = limit_renewal(context, role.default_ttl, role.max_ttl)
         expires = context.expires_at or context.now
         if terms.ttl_s:

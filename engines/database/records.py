@@ -15,6 +15,7 @@ import msgspec
 
 from holdfast.common.durations import parse_seconds
 from holdfast.common.network.connect import AGE_MAX_S
+from holdfast.core.namespaces import cloud_identity
 from holdfast.core.plugin import HandlerContext, StorageView, Texts, records
 from holdfast.core.plugin.fields import INTEGER_MAX
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
@@ -22,7 +23,7 @@ from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.database.driver import Target, Tls
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 CONFIG, ROLES, STATIC, DELETED_ROLES = "config", "roles", "static-roles", "deleted-roles"
 
@@ -186,13 +187,23 @@ async def find[Stored: (Config, Role, StaticRole)](
 
 
 async def connection(view: StorageView, name: str) -> Config:
-    """Return a connection. Raises InvalidArgument if it does not exist, as Vault clients expect."""
+    """Return a connection. Raises InvalidArgument if it does not exist, as Vault clients expect.
+
+    Also raises as `check_plugin_allowed` does, so a revocation must not use it.
+    """
     config = await find(view, CONFIG, name, Config)
     if config is None:
         raise InvalidArgument(
             "the connection does not exist: create it at config/<name>", field="name", details=MISSING_PREREQUISITE
         )
+    await check_plugin_allowed(view, config)
     return config
+
+
+async def check_plugin_allowed(view: StorageView, config: Config) -> None:
+    """Raise FailedPrecondition if a connection has a binary plugin that its namespace may use only to revoke."""
+    if config.binary is not None and not await cloud_identity.is_allowed(view):
+        raise FailedPrecondition(cloud_identity.NO_PLUGINS)
 
 
 def save(view: StorageView, folder: str, name: str, record: Config | Role) -> None:

@@ -44,6 +44,7 @@ from holdfast.engines.database.records import (
     Config,
     Statements,
     StaticRole,
+    check_plugin_allowed,
     connection,
     credential_config,
     find,
@@ -219,11 +220,20 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, _System]):
     def _account(self, role: StaticRole) -> str:
         return f"{role.db_name}/{role.username}"
 
-    async def _system(self, view: StorageView, role: StaticRole) -> _System:
+    async def _load_config(self, view: StorageView, role: StaticRole) -> Config:
         config = await find(view, CONFIG, role.db_name, Config)
         if config is None:
             raise FailedPrecondition("the role's connection no longer exists")
         check_issuable(config, role.credential_type)
+        return config
+
+    async def _check_connection(self, view: StorageView, role: StaticRole) -> None:
+        """An import or a restore keeps the role's password, even if the namespace may not use the plugin."""
+        await self._load_config(view, role)
+
+    async def _system(self, view: StorageView, role: StaticRole) -> _System:
+        config = await self._load_config(view, role)
+        await check_plugin_allowed(view, config)
         return _System(for_role(config, role), role.key_config.get("key_bits", 0))
 
     async def _new(self, context: HandlerContext | PeriodicContext, system: _System) -> str:

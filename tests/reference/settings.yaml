@@ -136,7 +136,7 @@ leases.revocations_per_s: The most lease revocations that the leader starts per 
 shutdown_delay: How long a stopping node fails its health checks but keeps serving, so that [load balancers](../operations/load-balancers.md#restart-a-node) can move its clients; 0 to 5m.
 max_lease_ttl: The maximum TTL of tokens and leases whose mount sets none; 1m to 87600h. The leader's value applies.
 default_lease_ttl: The TTL of tokens and leases whose request, role and mount set none; at most `max_lease_ttl`. 0 means the maximum, but at most `768h` for tokens and in vault.hcl. The leader's value applies.
-cloud_identity_namespaces: The namespaces besides the root whose mounts may use [the node's cloud identity](../concepts/namespaces.md#the-nodes-cloud-identity). Their descendants are not included.
+cloud_identity_namespaces: The namespaces besides the root whose mounts may use [the node's cloud identity](../concepts/namespaces.md#the-nodes-cloud-identity), and binary plugins. Their descendants are not included.
 insecure_settings: Whether [insecure settings](../operations/insecure-settings.md) are accepted with a warning (`warn`) or are rejected and not used (`forbid`).
 vault_mode: Whether a cluster that this node initializes has [Vault mode](vault-mode.md); it does if the setting is omitted. It does not switch an existing cluster. An explicit `true` also makes the node use [`HTTPS_PROXY`](../operations/configure.md#outbound-proxy).
 strict_rules: Whether a cluster that this node initializes keeps the stricter [rules for lists](vault-mode.md); it does if the setting is omitted, unless `vault_mode` is false. It has no effect on an existing cluster.

@@ -73,7 +73,7 @@ Revocation also ends sessions. | Security: a display name cannot inject SQL, and
 | [Kubernetes login](../auth-methods/jwt.md), [Terraform](vault-api.md#terraform) | The pod's token and stored \
 credentials are not sent to another server. | Security: the right to write a configuration must not yield them. |
 | [Cloud engines and logins](../concepts/namespaces.md#the-nodes-cloud-identity) | Only the root namespace and listed \
-ones use the node's cloud identity. | Security: a namespace's administrator would act as the node. |
+ones use the node's cloud identity, or binary plugins. | Security: a namespace's administrator would act as the node. |
 | [Azure login](../auth-methods/jwt.md#azure) | The node's `AZURE_` variables do not override a mount's settings. \
 | Security: the mount would accept another tenant. |
 | [Certificate login](../auth-methods/cert.md#revocation-checks) | A fetched CRL that is over 24 hours overdue rejects \

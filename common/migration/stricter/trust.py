@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Mapping
 from enum import Enum, auto
 from urllib.parse import urlsplit
 
+from holdfast.common.database_drivers import DRIVERS
 from holdfast.common.migration.inventory import Inventory, Mount
 from holdfast.common.migration.stricter.difference import Difference
 
@@ -29,6 +30,22 @@ def find_identity_users(inventory: Inventory) -> Iterator[tuple[Mount, IdentityU
         use = {**_IN_EVERY_MODE, **_IN_VAULT_MODE}[mount.type](inventory, mount.path)
         if use is not IdentityUse.NO:  # what could not be read looks like a configuration without credentials
             yield mount, use if len(inventory.gaps) == gaps else IdentityUse.POSSIBLE
+
+
+def find_plugin_users(inventory: Inventory) -> Iterator[tuple[Mount, str]]:
+    """Yield the mounts and database connections outside the root namespace that have a binary plugin, with paths."""
+    mounts = [mount for mount in inventory.mounts() if mount.namespace]
+    entries = inventory.read("sys/plugins/catalog").get("detailed", ()) if mounts else ()
+    plugins = {(one["type"], one["name"]) for one in entries if one.get("sha256")}
+    for mount in mounts:
+        plugin = "auth" if mount.type.startswith("auth/") else "secret", mount.type.removeprefix("auth/")
+        # Only Vault's form of an entry has the version. A rollback reads that form, and has no catalog.
+        if plugin in plugins or "+builtin" not in mount.entry.get("running_plugin_version", "+builtin"):
+            yield mount, mount.path
+        elif mount.type == "database":
+            for path, config in inventory.objects(f"{mount.path}config/"):
+                if config and (config.get("plugin_version") or config.get("plugin_name") not in DRIVERS):
+                    yield mount, path
 
 
 def _judge(*, is_used: object) -> IdentityUse:
@@ -134,6 +151,10 @@ def _find_keyless_mounts(inventory: Inventory) -> Iterator[str]:
         yield mount.path if use is IdentityUse.YES else f"{mount.path}: unless it has its own credentials"
 
 
+def _find_plugins_in_namespaces(inventory: Inventory) -> Iterator[str]:
+    return (path for _, path in find_plugin_users(inventory))
+
+
 def _find_fetched_crls(inventory: Inventory) -> Iterator[str]:
     for mount in inventory.mounts("auth/cert"):
         for path, crl in inventory.objects(f"{mount.path}crls/"):
@@ -161,6 +182,13 @@ DIFFERENCES = (
         "These mounts use the node's cloud identity only if cloud_identity_namespaces in node.yaml lists their"
         " namespace: list it, or give them their own credentials.",
         "Vault lets every namespace use the node's cloud identity.",
+    ),
+    Difference(
+        "plugins in namespaces",
+        _find_plugins_in_namespaces,
+        "These binary plugins can act with the node's cloud identity, so they only revoke their leases unless"
+        " cloud_identity_namespaces in node.yaml lists their namespace: list it, or use them in the root namespace.",
+        "Vault runs binary plugins in every namespace, where they can use the node's cloud identity.",
     ),
     Difference(
         "overdue CRLs",

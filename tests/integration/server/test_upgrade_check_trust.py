@@ -2,6 +2,7 @@
 
 import json
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 import yaml
@@ -9,8 +10,9 @@ from support.fakes.issuer import Issuer
 from support.fakes.stub_http_server import stub_http_server
 from support.inputs.client_certificates import Authority
 from support.processes.command import Holdfast
-from support.processes.running import running_cluster
+from support.processes.running import configured, running_cluster
 from support.released import LAST_RELEASE, install
+from support.sample_plugins import binary as plugins
 
 from holdfast.client.sync import Client
 
@@ -45,8 +47,31 @@ def write_crls(client: Client) -> None:
         client.logical.write("auth/cert/crls/closed", {"url": url, "fail_open": False})
 
 
-def test_a_lost_cloud_identity_fails_the_check_until_the_namespace_is_listed(monkeypatch: pytest.MonkeyPatch) -> None:
-    with running_cluster(1, lambda cluster: install(cluster.nodes[0], LAST_RELEASE)) as running:
+def mount_plugins(client: Client, directory: Path) -> None:
+    """Use a binary plugin of each kind in the root namespace and in `team`."""
+    for kind, name in (("secret", plugins.SECRETS), ("auth", plugins.AUTH), ("database", plugins.DATABASE)):
+        entry = {"command": name, "sha256": plugins.install(directory / "plugins", name)}
+        client.logical.write(f"sys/plugins/catalog/{kind}/{name}", entry)
+    connection = {"plugin_name": plugins.DATABASE, **plugins.FileDatabase(directory / "users").details}
+    connection["other_details"] = {"file": connection.pop("file")}
+    built_in = {"plugin_name": "postgresql-database-plugin", "connection_url": "postgresql://127.0.0.1/app"}
+    for namespace in ("", "team/"):
+        client.logical.write(f"{namespace}sys/mounts/s", {"type": plugins.SECRETS})
+        client.logical.write(f"{namespace}sys/auth/a", {"type": plugins.AUTH})
+        client.logical.write(f"{namespace}sys/mounts/db", {"type": "database"})
+        client.logical.write(f"{namespace}db/config/binary", connection)
+        client.logical.write(f"{namespace}db/config/built-in", {**built_in, "verify_connection": False})
+
+
+def test_a_lost_cloud_identity_fails_the_check_until_the_namespace_is_listed(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    def prepare(cluster) -> None:
+        (tmp_path / "plugins").mkdir(0o755)
+        configured(plugin_directory=str(tmp_path / "plugins"), plugin_allow_node_user=True)(cluster)
+        install(cluster.nodes[0], LAST_RELEASE)
+
+    with running_cluster(1, prepare) as running:
 
         def check(*flags: str, code: int) -> dict[str, list[str]]:
             command = "operator upgrade-check -format=json"
@@ -64,10 +89,13 @@ def test_a_lost_cloud_identity_fails_the_check_until_the_namespace_is_listed(mon
                 client.logical.write(f"auth/{tenant}/config", {"tenant_id": tenant, "resource": "vault"})
             write_group_without_alias(client)
             write_crls(client)
+            mount_plugins(client, tmp_path)
 
         monkeypatch.setenv("AZURE_TENANT_ID", "node")
         found = check(code=1)
-        assert found["lost cloud identity"] == ["team/aws/"]
+        binary = {"team/s/", "team/auth/a/", "team/db/config/binary"}
+        assert set(found["lost cloud identity"]) == {"team/aws/", *binary}
+        assert set(found["plugins in namespaces"]) == binary
         assert found["external groups"] == ["identity/group/name/ended"]
         assert found["overdue CRLs"] == ["auth/cert/crls/fetched"]
         assert found["Azure variables"] == ["auth/mount/config: tenant_id replaces AZURE_TENANT_ID"]

@@ -28,6 +28,7 @@ OBJECTS = {
 
 AFFECTED = {
     "cloud identity": ["keyless/", "pod/", "auth/pod/", "auth/gcp/"],
+    "plugins in namespaces": [],
     "overdue CRLs": [],
     "external groups": [],
     "unchecked renewals": ["auth/unlimited/config", "auth/gcp/role/web"],

@@ -8,6 +8,7 @@ from unittest.mock import patch
 
 import msgspec
 import pytest
+from support.node.cloud_identity import cloud_identity_for
 from support.node.core_node import CoreNode, RecordingAuditDevice, request_id
 from support.node.jobs import Counts
 from support.node.local_consensus import Fault, LocalConsensus
@@ -138,6 +139,28 @@ async def until(condition):
     async with asyncio.timeout(60):
         while not await condition():  # noqa: ASYNC110
             await asyncio.sleep(0.01)
+
+
+@started
+async def test_plugin_of_an_unlisted_namespace_only_revokes(rig):
+    await rig.ask("update", "sys/namespaces/team")
+    with cloud_identity_for("team"):
+        await rig.ask("update", "team/sys/mounts/s", {"type": plugins.SECRETS})
+        await rig.ask("update", "team/sys/auth/a", {"type": plugins.AUTH})
+        lease = {"lease_id": (await rig.node.respond("read", "team/s/creds/web")).lease_id}
+    rig.host.end_all()  # node.yaml changes with a restart
+    for operation, path, data in (
+        ("read", "team/s/creds/web", {}),
+        ("update", "team/s/data/a", {"a": 1}),
+        ("update", "team/auth/a/users/ann", {"password": "right"}),
+        ("update", "team/sys/leases/renew", lease),
+    ):
+        with pytest.raises(FailedPrecondition, match="cloud_identity_namespaces"):
+            await rig.ask(operation, path, data)
+    await rig.ask("update", "team/sys/leases/revoke", {**lease, "sync": True})
+    with cloud_identity_for("team"):
+        secret = await rig.ask("read", "team/s/creds/web")
+        assert await rig.ask("list", "team/s/issued") == {"keys": [secret["id"]]}
 
 
 @started

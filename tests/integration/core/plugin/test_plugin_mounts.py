@@ -44,9 +44,8 @@ def installed(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def running(installed):
-    with running_cluster(
-        3, configured(plugin_directory=str(installed[0]), plugin_allow_node_user=True, workers=1)
-    ) as cluster:
+    settings = {"plugin_allow_node_user": True, "cloud_identity_namespaces": ["own", "team"], "workers": 1}
+    with running_cluster(3, configured(plugin_directory=str(installed[0]), **settings)) as cluster:
         with cluster.client() as client:
             eventually(lambda: [client.logical.write("sys/config/vault-mode", {"enabled": True})], "Vault mode")
         follower_of(cluster).set_up(installed[1])

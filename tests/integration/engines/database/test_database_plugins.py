@@ -40,8 +40,8 @@ def register(directory):
 
 @pytest.fixture(scope="module")
 def running(directory):
-    settings = configured(plugin_directory=str(directory), plugin_allow_node_user=True, workers=1)
-    with running_cluster(1, settings) as running:
+    settings = {"plugin_allow_node_user": True, "cloud_identity_namespaces": ["listed", "removed"], "workers": 1}
+    with running_cluster(1, configured(plugin_directory=str(directory), **settings)) as running:
         yield running
 
 
@@ -234,9 +234,9 @@ def test_connection_works_after_a_root_rotation_with_unknown_outcome(api, tmp_pa
     assert api.read(f"{failure}/creds/r")["username"] in database.users
 
 
-@pytest.mark.parametrize("removed", ["{}/sys/mounts/db", "sys/namespaces/{}"])
-def test_removing_a_mount_or_its_namespace_deletes_its_users(api, tmp_path, removed):
-    database, namespace = FileDatabase(tmp_path / "users"), tmp_path.name
+@pytest.mark.parametrize(("namespace", "removed"), [("listed", "{}/sys/mounts/db"), ("removed", "sys/namespaces/{}")])
+def test_removing_a_mount_or_its_namespace_deletes_its_users(api, tmp_path, namespace, removed):
+    database = FileDatabase(tmp_path / "users")
     api.write(f"sys/namespaces/{namespace}")
     api.write(f"{namespace}/sys/mounts/db", type="database")
     api.write(f"{namespace}/db/config/c", plugin_name=DATABASE, allowed_roles="*", **database.details)
