@@ -55,6 +55,7 @@ async def test_plugin_of_an_unlisted_namespace_only_revokes(tmp_path):
 async def test_an_import_keeps_the_static_passwords_of_an_unlisted_namespace(tmp_path):
     node = CoreNode(engines=[DatabaseEngine(Connections(host=create_host(tmp_path / "plugins")))])
     await node.bootstrap()
+    await node.ask("delete", "sys/mounts/secret")
     await node.ask("update", "sys/import/begin", {"digest": "a" * 64})
     await node.ask("update", "sys/namespaces/team")
     await node.ask("update", "team/sys/mounts/db", {"type": "database"})
