@@ -146,7 +146,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, _System]):
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the user's current credentials, if the connection still allows the role."""
-        await self._allowed_connection(ctx.fields["name"], view, await self.load(ctx, view))
+        check_allowed(await self._load_config(view, await self.load(ctx, view)), ctx.fields["name"])
         return await super().creds(ctx, view)
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
