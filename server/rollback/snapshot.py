@@ -33,6 +33,7 @@ from holdfast.core.tokens import ROOT_POLICY
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.server import plugins
+from holdfast.server.rollback.ended_entities import EndedEntities
 from holdfast.server.snapshots.loaded import LoadedFile
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.keyring import Keyring
@@ -87,6 +88,7 @@ class Snapshot:
         self._file = file
         self._barrier = Barrier(Keyring.unwrap(file.head.keyring, root_key, file.head.retained), runtime.random_bytes)
         self._tables: dict[Scope, MountTable] = {}
+        self._ended: EndedEntities | None = None
         loaded, batch = plugins.load(()), BatchTokens(lambda: self._barrier)
         engines, methods = plugins.served(loaded, "secret"), plugins.served(loaded, "auth")
         self._engines = {Kind.SECRET: engines, Kind.AUTH: methods}
@@ -112,6 +114,12 @@ class Snapshot:
         if scope not in self._tables:
             self._tables[scope] = await find_mount_table(self.transaction(), scope) or MountTable({})
         return self._tables[scope]
+
+    async def ended_entities(self) -> EndedEntities:
+        """Return the entities whose tokens and leases have ended, even if the leader had not revoked them yet."""
+        if self._ended is None:
+            self._ended = await EndedEntities.load(self.transaction())
+        return self._ended
 
     async def record(self, path: str) -> dict[str, Any]:
         """Return the attributes of a stored record, or none if it does not exist."""

@@ -39,9 +39,11 @@ async def valid_tokens(snapshot: Snapshot, scope: Scope) -> dict[str, TokenEntry
 async def valid_tokens_by_hash(snapshot: Snapshot, scope: Scope) -> dict[str, TokenEntry]:
     """Like `valid_tokens`, by the hash with which children and leases refer to a token."""
     prefix, mounted, tokens = store.tokens_prefix(scope), (await snapshot.mounts(scope)).auth_uuids, {}
+    ended = await snapshot.ended_entities()
     async for token_hash in snapshot.walk(prefix, "id"):
         view = snapshot.transaction().view(prefix)
-        if token := await load_valid_token(view, token_hash, snapshot.runtime.now(), mounted):
+        token = await load_valid_token(view, token_hash, snapshot.runtime.now(), mounted)
+        if token is not None and not await ended.covers_token(view, token.entry):
             tokens[token_hash] = token.entry
     return tokens
 
@@ -161,7 +163,10 @@ async def load_lease(namespace: Area, jobs: list[Job], lease_id: str) -> tuple[L
     txn = namespace.run.snapshot.transaction()
     ours = await leases.load(txn.view(leases.LEASES_PREFIX), namespace.path + lease_id)
     is_valid = (
-        ours is not None and _is_held(ours, jobs, now) and not (await Holders(txn, now).token_expiration(ours))[0]
+        ours is not None
+        and _is_held(ours, jobs, now)
+        and not (await Holders(txn, now).token_expiration(ours))[0]
+        and not await (await namespace.run.snapshot.ended_entities()).covers_lease(txn, ours)
     )
     return ours, is_valid
 
