@@ -13,10 +13,11 @@ from datetime import datetime
 
 import msgspec
 
-from holdfast.core.identity.records import Entity
+from holdfast.core.identity import deleted_entities, removed_people
+from holdfast.core.identity.directory import Directory
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
-from holdfast.core.plugin import Operation, records
+from holdfast.core.plugin import Operation, StorageView
 from holdfast.core.recovery.restore.records import PREFIX
 from holdfast.core.recovery.restore.rewound import digest_value
 from holdfast.storage.decoding import FORMAT
@@ -107,13 +108,26 @@ class UndoneChange(msgspec.Struct, frozen=True, kw_only=True):
     async def is_open(self, txn: Transaction) -> bool:
         """Return False once the change is known to have been repeated. Another write to the object proves nothing."""
         if self.was_disabled:
-            entity = await records.find(txn, self.record, Entity)
-            return entity is not None and not (entity.disabled or entity.removed)
+            view, entity_id = self._locate_entity(txn)
+            is_known = self.restored != ABSENT or await deleted_entities.load(view, entity_id) is not None
+            return is_known and not await self.is_shut_out(txn)
         current = await self.read_digest(txn)
         if self.effect is Effect.REMOVED:
             return current == ABSENT and not await self._has_successor(txn)
         is_deleted = current == ABSENT and self.restored != ABSENT
         return not is_deleted and current != self.real
+
+    async def is_shut_out(self, txn: Transaction) -> bool:
+        """Return whether an entity's person cannot log in. Deleting it is not enough: a login creates another."""
+        view, entity_id = self._locate_entity(txn)
+        if (entity := await Directory(view).moved(entity_id)) is not None:
+            return entity.disabled or entity.removed
+        return await removed_people.load(view, entity_id) is not None
+
+    def _locate_entity(self, txn: Transaction) -> tuple[StorageView, str]:
+        """Return an entity's identity store, and its ID. The record is the entity's, or its removal's."""
+        prefix, _, entity_id = self.record.rsplit("/", 2)
+        return txn.view(prefix), entity_id
 
     async def _has_successor(self, txn: Transaction) -> bool:
         """Return whether another mount or namespace has the path of a removed one."""

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from holdfast.core.audit.hashing import AUDIT_PREFIX
 from holdfast.core.identity.oidc.merging import NAMED_KEYS
-from holdfast.core.identity.records import Entity
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, find_mount_table
 from holdfast.core.namespaces.table import TABLE_NAME, TABLE_PATH, stored_namespaces
@@ -291,11 +290,10 @@ class UndoneSearch:
             change = replace(change, real=UNKNOWN)
         if change.record in self.passwords and change.effect is Effect.REWOUND and not change.affects_access:
             return
-        if change.kind == "entity" and change.effect is Effect.REWOUND:
-            real = await records.find(self.replaced.begin(), change.record, Entity)
-            is_disabled = real is not None and (real.disabled or real.removed)
-            if is_disabled and await replace(change, was_disabled=True).is_open(self.snapshot.begin()):
-                change = replace(change, was_disabled=True)
+        if change.kind in ("entity", "removal") and await change.is_shut_out(self.replaced.begin()):
+            undone_removal = replace(change, was_disabled=True)
+            if await undone_removal.is_open(self.snapshot.begin()):
+                change = undone_removal
         self._changes[change.record, ""] = change
 
 

@@ -144,6 +144,27 @@ def test_revived_access_needs_attention_until_it_is_removed_again() -> None:
     run(test)
 
 
+@pytest.mark.parametrize("deleted", ["before the snapshot", "before the restore", "after the restore"])
+def test_undone_removal_of_a_person_is_not_closed_by_deleting_their_entity(deleted: str) -> None:
+    async def test(site: Site) -> None:
+        ann = (await populate(site))["ann"]
+        entity = f"identity/entity/id/{ann}"
+        if deleted == "before the snapshot":
+            await delete(site, entity)
+        snapshot = await save(site)
+        await site.write("sys/person-removal/start", person=ann)
+        if deleted == "before the restore":
+            await delete(site, entity)
+        await restore(site, snapshot)
+        await delete(site, entity)
+        assert f"holdfast person remove {ann}" in str(await read_changes(site))
+        assert await reported(site) == [REPAIR]
+        await site.write("sys/person-removal/start", person=ann)
+        assert f"revived {entity}" not in await listed(site)
+
+    run(test)
+
+
 def test_deleted_subscription_and_rotated_signing_secret_are_listed() -> None:
     async def test(site: Site) -> None:
         await site.write("sys/notifications/config", allowed_hosts=["hooks.example.test"])
