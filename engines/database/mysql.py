@@ -82,9 +82,10 @@ def _drop(target: Target, users: Mapping[str, Revocation], until: Deadline) -> M
             accounts = lockout.lock_accounts(cursor, users)
             connected = lockout.kill_sessions(cursor, users, await_logins=True)
             if not lockout.can_see_sessions(cursor):
-                report_open_sessions("PROCESS and CONNECTION_ADMIN")  # only logged: there may be no sessions
-                for revocation in users.values():
-                    revocation.report_unseen_sessions()
+                for name, revocation in users.items():
+                    if not lockout.kill_sessions_as_user(cursor, target, name, accounts.get(name, ()), until):
+                        report_open_sessions("PROCESS and CONNECTION_ADMIN")  # only logged: there may be no sessions
+                        revocation.report_unseen_sessions()
             absent = {name for name in users if not accounts.get(name)}
             unconfirmed = absent if absent and _is_read_only(cursor) else set()
         except pymysql.Error as error:

@@ -110,6 +110,12 @@ def connect(target: Target, until: Deadline) -> Any:
         raise failure
 
 
+def connect_as(target: Target, user: str, password: str, until: Deadline) -> Any:
+    """Open a connection as another user, without the URL's database and variables. Raises pymysql.Error or OSError."""
+    dsn = parse_dsn(target)._replace(user=user, database="", variables=())
+    return _log_in(dsn, target, password.encode(), max(1, int(until.remaining_s())))
+
+
 def error_number(error: Exception) -> int:
     """Return the MySQL error number of an exception, or 0."""
     return error.args[0] if isinstance(error, pymysql.Error) and error.args and isinstance(error.args[0], int) else 0

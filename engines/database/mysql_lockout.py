@@ -2,14 +2,16 @@
 
 import contextlib
 import re
+import secrets
 import time
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 import pymysql
 
-from holdfast.engines.database.driver import Revocation
-from holdfast.engines.database.mysql_connections import error_number
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline
+from holdfast.engines.database.driver import Revocation, Target
+from holdfast.engines.database.mysql_connections import connect_as, error_number
 
 _TABLE_ACCESS_DENIED, _COLUMN_ACCESS_DENIED, _NOT_OWNER_OF_SESSION, _NO_SUCH_SESSION = 1142, 1143, 1095, 1094
 _LOCK_TIMEOUT, _NO_SUCH_ACCOUNT = 1205, 1396
@@ -79,6 +81,32 @@ def kill_sessions(cursor: Any, names: Collection[str], *, await_logins: bool = F
         time.sleep(_POLL_S)
         sessions = _list_sessions(cursor)
     return surviving
+
+
+def kill_sessions_as_user(cursor: Any, target: Target, name: str, hosts: Sequence[str], until: Deadline) -> bool:
+    """Kill the sessions of a locked user that the administrator cannot see. Return whether that succeeded.
+
+    A user needs no privilege to see and kill the sessions with their name. So an account is unlocked with a random
+    password for one login. That is skipped once half of the time is spent, which leaves the rest for the revocations.
+    """
+    for host in hosts:
+        if until.remaining_s() < SIDE_EFFECT_S / 2:
+            return False
+        password = f"aA1-{secrets.token_urlsafe(21)}"  # satisfies the usual password checks
+        with contextlib.ExitStack() as stack:
+            try:
+                cursor.execute("ALTER USER %s@%s IDENTIFIED BY %s ACCOUNT UNLOCK", (name, host, password))
+                own = stack.enter_context(contextlib.closing(connect_as(target, name, password, until)))
+            except pymysql.Error, OSError:  # for example, the account does not admit this node's address
+                continue
+            finally:
+                _lock(cursor, name, host)
+            with contextlib.suppress(pymysql.Error), own.cursor() as as_user:
+                as_user.execute("SELECT CONNECTION_ID()")
+                (own_id,) = as_user.fetchone()
+                others = [session for session, user in _list_sessions(as_user) if user == name and session != own_id]
+                return [session for session in others if not _kill(as_user, session)] == []
+    return False
 
 
 def _list_sessions(cursor: Any) -> Sequence[tuple[int, str]]:

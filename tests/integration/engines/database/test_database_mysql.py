@@ -287,10 +287,21 @@ async def test_users_are_dropped_without_access_to_the_account_table(server: Mys
     await limit_administrator(rig, server)
     lease_id, _ = await issue(rig, creation_statements=CREATION + "CREATE USER '{{name}}'@'10.%'")
     await rig.ask("delete", "database/roles/readonly")
-    with capture_logs() as logs:
-        await revoke(rig, lease_id)
+    await revoke(rig, lease_id)
     assert not server.users()
-    assert "database_sessions_not_terminated" in [line["event"] for line in logs]  # PROCESS is missing too
+
+
+async def test_sessions_end_although_the_administrator_cannot_see_them(server: MysqlServer) -> None:
+    rig = await started(server)
+    await limit_administrator(rig, server)
+    lease_id, login = await issue(rig, revocation_statements="DO 1")  # keeps the account
+    with closing(server.connect(**login)) as session, capture_logs() as logs:
+        await revoke(rig, lease_id)
+        with pytest.raises(pymysql.OperationalError):
+            session.query("SELECT 1")
+    assert "database_sessions_not_terminated" not in [line["event"] for line in logs]
+    with pytest.raises(pymysql.OperationalError):
+        server.connect(**login)
 
 
 @pytest.mark.parametrize("is_limited", [False, True])
@@ -300,7 +311,8 @@ async def test_removal_lists_the_sessions_that_the_administrator_cannot_see(
     rig = await started(server)
     if is_limited:
         await limit_administrator(rig, server)
-    await rig.ask("update", "database/roles/readonly", ROLE)
+    elsewhere = "CREATE USER '{{name}}'@'10.%' IDENTIFIED BY '{{password}}'"  # so the node cannot log in as the user
+    await rig.ask("update", "database/roles/readonly", ROLE | {"creation_statements": elsewhere})
     remnants = await remove_holder(rig, "read", "database/creds/readonly")
     assert [(one["path"], one["expire_time"]) for one in remnants] == [("database/creds/readonly", None)] * is_limited
 
