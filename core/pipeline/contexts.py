@@ -86,6 +86,7 @@ class Contexts:
             generate=partial(memo.generate, target.txn),
             auth_mounts=auth_mounts,
             allows=partial(self.effects.allows, routed),
+            allows_in_namespace=partial(self.effects.allows_in_namespace, routed),
             find_list_filter=partial(self.effects.find_list_filter, routed),
             effects=route.spec.effects,
             check_effect=partial(self.effects.denial, routed),

@@ -149,7 +149,7 @@ class EffectGuard:
         """Return whether the caller may send another request, without parameters, to the same mount or, if the path
         begins with "/", to the same namespace or a descendant. Implements `HandlerContext.allows`."""
         if path.startswith("/"):
-            return await self._allows_in_namespace(routed, operation, path[1:])
+            return await self.allows_in_namespace(routed, routed.target.namespace_path.scope, operation, path[1:])
         target = routed.target
         full_path = routed.route.mount_path + path if path else routed.route.mount_path[:-1]
         evaluator = await self.evaluator(target, routed.token)
@@ -162,10 +162,10 @@ class EffectGuard:
         names = () if found is None else found.fields.values()
         return await self.network.allows(target, routed.route.mount_path + path, self.object_paths(routed.route, names))
 
-    async def _allows_in_namespace(self, routed: RoutedRequest, operation: Operation, path: str) -> bool:
-        """Apply the policies and the network rules of the mount and the namespace that the path leads to."""
-        target = await _move(routed.target, path)
-        place = target.namespace_path
+    async def allows_in_namespace(self, routed: RoutedRequest, scope: Scope, operation: Operation, path: str) -> bool:
+        """Apply the policies and the network rules of the mount and the namespace that a path of `scope` leads to."""
+        place = (await stored_namespaces(routed.target.txn)).locate(scope.path, path)
+        target = msgspec.structs.replace(routed.target, namespace_path=place)
         evaluator = await self.evaluator(target, routed.token)
         found = evaluator.match(place.path, operation)
         if not (await evaluator.evaluate(found, self._bare_access(routed, place.path, operation))).decision.allowed:

@@ -12,6 +12,7 @@ from holdfast.core.identity.records import Entity
 from holdfast.core.leases.other_clusters import OtherClusters
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
     Boolean,
     Engine,
@@ -30,7 +31,7 @@ from holdfast.core.removal import accounts, exclusion, names, people, records, r
 from holdfast.core.removal.exposure import ExposureSearch
 from holdfast.core.removal.holdings import HoldingsScan, Person, creation_hooks
 from holdfast.core.removal.people import Match
-from holdfast.core.removal.records import Remainder, Removal
+from holdfast.core.removal.records import Removal
 from holdfast.core.tokens import store
 from holdfast.proto.errors import FailedPrecondition, NotFound, Overloaded
 from holdfast.storage.feature_level import FeatureLevel
@@ -142,8 +143,9 @@ class RemovalEngine:
     async def _describe(self, ctx: HandlerContext, txn: Transaction, match: Match) -> dict[str, Any]:
         entity_id = match.entity.id
         stems = await people.find_stems(txn, match)
-        similar = await people.find_similar(txn, ctx.scope, stems, entity_id)
-        similar_accounts = await accounts.find_similar(txn, ctx.scope, stems)
+        top = await _find_widest_scope(ctx, txn)
+        similar = await people.find_similar(txn, top, stems, entity_id)
+        similar_accounts = await accounts.find_similar(txn, top, stems)
         person = Person(scope=ctx.scope, entity_ids=await people.find_entity_ids(txn, ctx.scope, entity_id))
         period = requested_period(ctx, DEFAULT_HOURS)
         deadline = asyncio.get_running_loop().time() + requested_timeout_s(ctx)
@@ -207,7 +209,8 @@ class RemovalEngine:
         return await self._respond(ctx, txn, match, removal)
 
     async def _respond(self, ctx: HandlerContext, txn: Transaction, match: Match, removal: Removal) -> Response:
-        status = await txn.unchecked(reports.describe_status(txn, match, removal, self._list_other_clusters(), ctx.now))
+        top, others = await _find_widest_scope(ctx, txn), self._list_other_clusters()
+        status = await txn.unchecked(reports.describe_status(txn, match, removal, others, ctx.now, top=top))
         return Response(data={"person": await people.describe(txn, match), **status})
 
     def _list_other_clusters(self) -> Mapping[str, str]:
@@ -218,7 +221,8 @@ class RemovalEngine:
 async def _search(ctx: HandlerContext, txn: StorageView) -> Response:
     assert isinstance(txn, Transaction)
     found = await txn.unchecked(people.find_people(txn, ctx.scope, ctx.data["person"]))
-    similar = await txn.unchecked(_find_similar(ctx, txn, found.matches))
+    stems = {names.stem(ctx.data["person"])} - {""}
+    similar = [] if found.matches else await txn.unchecked(remaining.find_similar(txn, ctx.scope, stems))
     return Response(
         data={
             "namespace": ctx.scope.path,
@@ -230,16 +234,14 @@ async def _search(ctx: HandlerContext, txn: StorageView) -> Response:
     )
 
 
-async def _find_similar(ctx: HandlerContext, txn: Transaction, matches: Sequence[Match]) -> list[Remainder]:
-    """Return what resembles a name that nobody has, or a person in a child namespace, whose status sees only that."""
-    if not matches:
-        return await remaining.find_similar(txn, ctx.scope, {names.stem(ctx.data["person"])} - {""})
-    match, *others = matches
-    if others or match.scope == ctx.scope:
-        return []
-    removal = await records.load_removal(txn, records.key_of(match.scope, match.entity.id))
-    kept = () if removal is None else removal.kept
-    return await remaining.find_similar(txn, ctx.scope, await people.find_stems(txn, match), match.entity.id, kept)
+async def _find_widest_scope(ctx: HandlerContext, txn: Transaction) -> Scope:
+    """Return where to look for similar names: the highest namespace above the person's that the caller may search."""
+    for scope in (await stored_namespaces(txn)).from_root(ctx.scope):
+        if scope == ctx.scope or not ctx.caller.scope.contains(scope) or ctx.allows_in_namespace is None:
+            continue
+        if await ctx.allows_in_namespace(scope, Operation.UPDATE, f"{MOUNT}search"):
+            return scope
+    return ctx.scope
 
 
 async def _restore(ctx: HandlerContext, txn: StorageView) -> Response:

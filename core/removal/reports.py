@@ -7,6 +7,7 @@ from typing import Any
 from holdfast.core.leases import remnants
 from holdfast.core.leases import store as lease_store
 from holdfast.core.leases.entries import LeaseEntry
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.removal import people, records, remaining
 from holdfast.core.removal.holdings import Holdings, MountCreation, Token, kind_of
@@ -49,9 +50,19 @@ async def is_revoked_everywhere(txn: Transaction, removal: Removal, other_cluste
 
 
 async def describe_status(
-    txn: Transaction, person: people.Match, removal: Removal, other_clusters: Mapping[str, str], now: datetime
+    txn: Transaction,
+    person: people.Match,
+    removal: Removal,
+    other_clusters: Mapping[str, str],
+    now: datetime,
+    *,
+    top: Scope,
 ) -> dict[str, Any]:
-    """Return how far a removal has come. other_clusters: the description of each, by its ID."""
+    """Return how far a removal has come.
+
+    other_clusters: the description of each, by its ID.
+    top: the namespace that is searched for similar names, with its descendants.
+    """
     progress = await records.load_progress(txn, removal)
     unconfirmed = [name for id_, name in other_clusters.items() if not await records.is_confirmed(txn, removal, id_)]
     awaited = txn.view(records.leases_path(removal))
@@ -62,7 +73,7 @@ async def describe_status(
         if lease is not None and lease.is_outstanding():
             pending.append(_describe_lease(lease))
     is_busy = progress.phase in (Phase.SCANNING, Phase.REVOKING)
-    left = [] if is_busy else await _find_remaining(txn, person, removal, other_clusters, now)
+    left = [] if is_busy else await _find_remaining(txn, person, removal, other_clusters, now, top=top)
     if progress.phase is not Phase.FINISHED:
         state = progress.phase.value
     elif unconfirmed and not progress.unreadable:
@@ -86,11 +97,17 @@ async def describe_status(
 
 
 async def _find_remaining(
-    txn: Transaction, person: people.Match, removal: Removal, other_clusters: Mapping[str, str], now: datetime
+    txn: Transaction,
+    person: people.Match,
+    removal: Removal,
+    other_clusters: Mapping[str, str],
+    now: datetime,
+    *,
+    top: Scope,
 ) -> list[dict[str, Any]]:
     """Similar names are searched each time, but creations only by a run, because that reads every token."""
     stems = await people.find_stems(txn, person)
-    similar = await remaining.find_similar(txn, person.scope, stems, person.entity.id, removal.kept)
+    similar = await remaining.find_similar(txn, top, stems, person.entity.id, removal.kept)
     rows = remaining.describe([*similar, *await records.load_created(txn, removal)], now)
     listed = {row["id"] for row in rows}
     for cluster_id, name in other_clusters.items():

@@ -112,8 +112,7 @@ def remove(
     mount, found = _find(app, name)
 
     def preview() -> dict[str, Any]:
-        report = query_cluster(app, f"{mount}/preview", {"person": found["id"], **period})
-        return report | {"similar_elsewhere": _find_similar_elsewhere(app, mount, found)}
+        return query_cluster(app, f"{mount}/preview", {"person": found["id"], **period})
 
     if dry_run:
         report = preview()
@@ -131,7 +130,7 @@ def remove(
         remains = preview()
     except HoldfastError as error:  # the removal has taken effect, so its result must be printed
         app.caution(f"what they created and read is unknown ({error.message}): repeat the command with -dry-run")
-    state = _with_remaining(state, _find_similar_elsewhere(app, mount, found) + _list_lasting_tokens(state, remains))
+    state = _with_remaining(state, _list_lasting_tokens(state, remains))
     _finish(app, state | {"remains": remains}, format_status(state, remains))
 
 
@@ -150,7 +149,6 @@ def status(app: App, name: str) -> None:
     mount, found = _find(app, name, prefers_removed=True)
     with app.client() as client:
         state = client.logical.read(f"{mount}/status/{found['id']}").data or {}
-    state = _with_remaining(state, _find_similar_elsewhere(app, mount, found))
     _finish(app, state, format_status(state))
 
 
@@ -207,14 +205,6 @@ def _find(app: App, name: str, *, prefers_removed: bool = False) -> tuple[str, M
             f"{total} entities match, so nothing was changed: repeat the command with each ID that is theirs."
         )
     return matches[0]["namespace"].removeprefix(result["namespace"]) + _MOUNT, matches[0]
-
-
-def _find_similar_elsewhere(app: App, mount: str, found: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Return what resembles a person of a child namespace outside that, where their own routes cannot look."""
-    if mount == _MOUNT:
-        return []
-    similar = _search(app, found["id"]).get("similar", ())
-    return [one for one in similar if not one["path"].startswith(found["namespace"])]
 
 
 def _list_lasting_tokens(state: Mapping[str, Any], preview: Mapping[str, Any] | None) -> list[dict[str, Any]]:

@@ -178,8 +178,6 @@ def _format_similar(preview: _Data) -> str:
     if accounts := preview.get("similar_accounts"):
         table = log_table(["Account"], [[path] for path in accounts])
         sections.append(f"Unused accounts with a similar name, which KEEP their access. Delete theirs:\n{table}")
-    if elsewhere := preview["similar_elsewhere"]:
-        sections.append(f"Similar names in other namespaces, which KEEP their access:\n{format_remaining(elsewhere)}")
     return "\n\n".join(sections)
 
 

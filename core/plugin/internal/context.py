@@ -250,6 +250,8 @@ class HandlerContext(msgspec.Struct, frozen=True):
     vault_api: bool = False
     effects: Sequence[RouteEffect] = ()
     check_effect: CheckEffect | None = None
+    allows_in_namespace: Callable[[Scope, Operation, str], Awaitable[bool]] | None = None
+    """Like `allows`, for a path of any namespace that the caller's contains. None outside a node."""
     default_ttl_s: int = 0
     """The system's default TTL, else its maximum. As in Vault, a mount's higher maximum does not raise it."""
     token_ttl_s: int = 0

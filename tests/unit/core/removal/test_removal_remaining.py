@@ -140,3 +140,23 @@ async def test_status_lists_what_a_revocation_could_not_end_until_it_expires() -
     assert (await company.remove(bob["entity_id"]))["not_recalled"] == []
     company.node.jobs.advance(3601)
     assert (await company.status(ann["entity_id"]))["not_recalled"] == []
+
+
+async def test_similar_name_in_a_parent_namespace_remains_for_callers_who_may_search_there() -> None:
+    company = await Company.create()
+    outer = (await company.hire("quinn"))["entity_id"]
+    await company.node.ask("update", "sys/namespaces/team")
+    await company.set_up_logins(namespace="team")
+    inner = (await company.hire("quinn", namespace="team"))["entity_id"]
+    preview = await company.send("preview", inner, namespace="team")
+    assert [one["id"] for one in preview["similar_entities"]] == [outer]
+    status = await company.remove(inner, namespace="team")
+    assert (status["state"], [one["id"] for one in status["remaining"]]) == ("incomplete", [outer])
+
+    policy = """path "team/*" { capabilities = ["read", "update", "sudo"] }
+    path "sys/person-removal/search" { capabilities = ["update"] }"""
+    await company.node.ask("update", "sys/policies/acl/team-only", {"policy": policy})
+    without_sudo = await company.node.token_by("auth/token/create", {"policies": ["team-only"]})
+    for token in (without_sudo, (await company.hire("boss", namespace="team"))["client_token"]):
+        assert (await company.status(inner, token=token, namespace="team"))["remaining"] == []
+    assert (await company.remove(inner, {"keep": [outer]}, namespace="team"))["state"] == "complete"
