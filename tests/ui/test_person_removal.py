@@ -1,5 +1,7 @@
 """The removal of a person from their entity's page."""
 
+import re
+
 from playwright.sync_api import expect
 from support.clients.browser import Api, Ui
 
@@ -51,3 +53,30 @@ def test_button_previews_removes_and_revokes_creations_only_on_request(ui: Ui, a
     ui.click("Restore person")
     ui.expect_text("The person was restored")
     api.request("POST", "auth/leavers/login/annika", {"password": "a-long-password"})
+
+
+def test_removed_person_is_marked_in_their_group_and_on_their_held_request(ui: Ui, api: Api) -> None:
+    group = 'control_group = { factor "leads" { identity { group_names = ["parting"] approvals = 1 } } }'
+    rules = {
+        "ottilie": f'path "sys/mounts" {{ capabilities = ["read"] {group} }}',
+        "severin": 'path "sys/control-group/*" { capabilities = ["update", "list"] }',
+    }
+    api.write("sys/auth/parting", {"type": "userpass"})
+    logins = []
+    for name, policy in rules.items():
+        api.write(f"sys/policies/acl/parting-{name}", {"policy": policy})
+        api.write(f"auth/parting/users/{name}", {"password": "a-long-password", "token_policies": f"parting-{name}"})
+        logins.append(api.request("POST", f"auth/parting/login/{name}", {"password": "a-long-password"})["auth"])
+    leaver, approver = logins
+    members = {"name": "parting", "member_entity_ids": [one["entity_id"] for one in logins]}
+    group_id = api.request("POST", "identity/group", members)["data"]["id"]
+    api.request("GET", "sys/mounts", token=leaver["client_token"])
+    api.write("sys/person-removal/start", {"person": leaver["entity_id"]})
+
+    page = ui.open(f"/identity/groups/{group_id}")
+    marked = page.get_by_role("row").filter(has_text="removed")
+    expect(marked).to_have_count(1)
+    expect(marked.get_by_role("link")).to_have_attribute("href", re.compile(leaver["entity_id"]))
+
+    ui.open("/approvals", token=approver["client_token"])
+    ui.expect_text("This person has been removed")
