@@ -184,6 +184,10 @@ public class Clients {
         call("driver.token.lookupRoot", () -> vault.auth().lookupSelf().getPolicies());
         call("driver.token.renewSelf", () -> holder.call().auth().renewSelf().getAuthPolicies());
         run("driver.token.revokeSelf", () -> holder.call().auth().revokeSelf());
+        var leases = vault.sys().leases(); // the driver accepts only status 204, even if nothing was revoked
+        run("driver.leases.revoke", () -> leases.revoke("typed-pki/issue/web/unknown"));
+        run("driver.leases.revokePrefix", () -> leases.revokePrefix("typed-none"));
+        run("driver.leases.revokeForce", () -> leases.revokeForce("typed-none"));
         call("driver.userpass.login", () -> vault.auth().loginByUserPass("ada", "long-password").getAuthPolicies());
         call("driver.approle.login", () -> {
             var secretId = plain.logical().write("auth/approle/role/web/secret-id", Map.of()).getData().get("secret_id");
