@@ -3,6 +3,8 @@
 from dataclasses import dataclass, field
 from typing import Any
 
+from holdfast.common.revocations import found_nothing
+
 
 @dataclass(frozen=True)
 class LogicalResponse:
@@ -22,3 +24,8 @@ class LogicalResponse:
     lease_duration_s: int = 0
     renewable: bool = False
     wrap_info: dict[str, Any] | None = field(default=None, repr=False)
+
+    @property
+    def nothing_revoked(self) -> bool:
+        """Whether a revocation succeeded without finding its token, lease or secret ID. `warnings` has the reason."""
+        return found_nothing(self.warnings)

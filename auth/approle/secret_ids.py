@@ -17,6 +17,7 @@ from holdfast.auth.approle.records import (
     store,
 )
 from holdfast.auth.approle.tidy import tidy
+from holdfast.common.revocations import NOTHING_REVOKED
 from holdfast.core.plugin import (
     Duration,
     HandlerContext,
@@ -35,6 +36,8 @@ from holdfast.core.plugin.internal.creations import creators_of
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.presentation import Presentation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
+
+_NOT_FOUND = "the secret ID does not exist or has expired"
 
 _SECRET_ID_BYTES_MAX = 512
 
@@ -214,7 +217,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
 async def _lookup(ctx: HandlerContext, view: StorageView) -> Response:
     _, _, secret = await _load_requested_secret_id(ctx, view)
     if secret.ended(ctx.now):
-        raise NotFound("the secret ID does not exist or has expired")
+        raise NotFound(_NOT_FOUND)
     never = "0001-01-01T00:00:00Z" if ctx.vault_api else None
     return Response(
         data={
@@ -232,13 +235,21 @@ async def _lookup(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _destroy(ctx: HandlerContext, view: StorageView) -> Response:
-    role, hashed, secret = await _load_requested_secret_id(ctx, view)
-    await remove(view, role, hashed, secret)
+    if (found := await _find_requested_secret_id(ctx, view)) is None:
+        return Response(warnings=(f"{NOTHING_REVOKED}: {_NOT_FOUND}",))
+    await remove(view, *found)
     return Response()
 
 
 async def _load_requested_secret_id(ctx: HandlerContext, view: StorageView) -> tuple[Role, str, SecretId]:
     """Load the secret ID that the request names by value or by accessor. Raises NotFound."""
+    if (found := await _find_requested_secret_id(ctx, view)) is None:
+        raise NotFound(_NOT_FOUND)
+    return found
+
+
+async def _find_requested_secret_id(ctx: HandlerContext, view: StorageView) -> tuple[Role, str, SecretId] | None:
+    """Raises NotFound if the role does not exist."""
     role, hashed = await require_role(ctx, view), await hashes(view)
     if "secret_id" in ctx.data:
         digests = [hashed.secret_id(role, variant) for variant in id_variants(ctx.data["secret_id"])]
@@ -249,7 +260,7 @@ async def _load_requested_secret_id(ctx: HandlerContext, view: StorageView) -> t
     for digest in digests:
         if (secret := await load_secret_id(view, role, digest)) is not None:
             return role, digest, secret
-    raise NotFound("the secret ID does not exist or has expired")
+    return None
 
 
 async def _tidy(ctx: HandlerContext, view: StorageView) -> Response:

@@ -91,8 +91,8 @@ class Difference(enum.Enum):
     )
     NOTHING_TO_DO = Behaviors(
         "nothing to do",
-        "exits with 0 if a token to revoke has ended, no lease matches, an audit device is already disabled, no root"
-        " token is being generated, or `tune` gets no setting",
+        "exits with 0 if an audit device is already disabled, no root token is being generated, or `tune` gets no"
+        " setting",
         "fails",
     )
     EMPTY_RESULT = Behaviors(

@@ -263,7 +263,7 @@ class TokenEngine:
         view = await token_scope.store_of_accessor(tree, ctx.scope, accessor)
         token = await store.by_accessor(view, accessor, now=ctx.now, mounted=ctx.auth_mounts)
         if token is None:
-            return _nothing_revoked(ctx, _NO_ACCESSOR)
+            return _nothing_revoked(_NO_ACCESSOR)
         await (global_store.revoke if global_store.is_global(accessor) else store.revoke)(view, token)
         return Response()
 
@@ -341,20 +341,21 @@ async def _revoke_self(ctx: HandlerContext, tree: StorageView) -> Response:
 async def _revoke(ctx: HandlerContext, view: StorageView) -> Response:
     if (token := await _find_requested_token(ctx, view)) is None:
         hint = ". For the token of an audit entry, send the hash of its accessor to revoke-accessor"
-        return _nothing_revoked(ctx, _NO_TOKEN + (hint if is_hashed(ctx.data["token"]) else ""))
+        return _nothing_revoked(_NO_TOKEN + (hint if is_hashed(ctx.data["token"]) else ""))
     await store.revoke(view, token)
     return Response()
 
 
-def _nothing_revoked(ctx: HandlerContext, reason: str) -> Response:
-    """Raise NotFound, except on Vault's API, whose clients expect a repeated revocation to succeed."""
-    if not ctx.vault_api:
-        raise NotFound(reason)
+def _nothing_revoked(reason: str) -> Response:
     return Response(warnings=(f"{NOTHING_REVOKED}: {reason}",))
 
 
 async def _revoke_orphan(ctx: HandlerContext, view: StorageView) -> Response:
-    await store.revoke_orphaning(view, await _token_from_request(ctx, view))
+    if (token := await _find_requested_token(ctx, view)) is None:
+        if ctx.vault_api:  # as in Vault
+            raise NotFound(_NO_TOKEN)
+        return _nothing_revoked(_NO_TOKEN)
+    await store.revoke_orphaning(view, token)
     return Response()
 
 

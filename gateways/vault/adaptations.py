@@ -83,6 +83,7 @@ def _has_only_advice(response: Response) -> bool:
         and all(part is None for part in (response.data, response.auth, response.wrap_info, response.raw))
         and not (response.status or response.lease_id or response.headers)
         and not response.warnings[-1].startswith(IGNORED_PARAMETERS)
+        and not found_nothing(response.warnings)
     )
 
 

@@ -63,8 +63,7 @@ def root(running: Running) -> Iterator[Client]:
     with running.client() as client:
         own = client.logical.read("auth/token/lookup-self").data["accessor"]
         for accessor in set(client.logical.list("auth/token/accessors").data["keys"]) - {own}:
-            with contextlib.suppress(errors.NotFound):  # it ended with its parent or its auth method
-                client.logical.write("auth/token/revoke-accessor", {"accessor": accessor})
+            client.logical.write("auth/token/revoke-accessor", {"accessor": accessor})
         yield client
 
 

@@ -9,8 +9,6 @@ from holdfast.client.cli.dialects import Dialect
 from holdfast.client.cli.output.formats import pairs
 from holdfast.client.cli.output.responses import envelope
 from holdfast.client.local_errors import LocalError
-from holdfast.common.revocations import found_nothing
-from holdfast.proto.errors import NotFound
 
 if TYPE_CHECKING:
     from holdfast.client.logical_response import LogicalResponse
@@ -53,10 +51,13 @@ class NativeTokens(Dialect):
 
     def show_revocation(self, response: LogicalResponse) -> None:
         """Print the result of revoking tokens."""
-        self.app.print_message(_NOTHING if found_nothing(response.warnings) else "Revoked.")
+        if response.nothing_revoked:
+            self.app.show(envelope(response), lambda: _NOTHING)
+        else:
+            self.app.print_message("Revoked.")
 
     def revoke_leases(self, target: str, *, prefix: bool, force: bool, sync: bool, local: bool) -> None:
-        """Revoke leases. Raises NotFound if a prefix has none."""
+        """Revoke leases, and say so if there are none."""
         if force and sync:
             raise LocalError("-force runs in the background and cannot be combined with -sync.", field="-sync")
         data: dict[str, object] = {"sync": True} if sync else {}
@@ -72,13 +73,10 @@ class NativeTokens(Dialect):
         if prefix:
             self.app.print_target()
         tokens = (response.data or {}).get("revoked")
-        if tokens == 0:
-            notes = "".join(
-                f" Note that {warning}." for warning in response.warnings[1:]
-            )  # the first repeats the error
-            raise NotFound(f"nothing was revoked: no lease or token exists under this path.{notes}")
+        if response.nothing_revoked:
+            self.show_revocation(response)
+            return
         if tokens is not None:
             self.app.show(envelope(response), lambda: f"Revoked {tokens} token{'s' if tokens > 1 else ''}.")
             return
-        done = "Revoked." if sync else "Revocation queued."
-        show_response(self.app, response, "", done=_NOTHING if found_nothing(response.warnings) else done)
+        show_response(self.app, response, "", done="Revoked." if sync else "Revocation queued.")

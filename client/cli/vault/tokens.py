@@ -7,7 +7,6 @@ import click
 
 from holdfast.client.cli.dialects import Dialect
 from holdfast.client.cli.vault.output import show_secret, show_warnings
-from holdfast.common.revocations import found_nothing
 
 if TYPE_CHECKING:
     from holdfast.client.logical_response import LogicalResponse
@@ -56,7 +55,7 @@ class VaultTokens(Dialect):
         click.echo("Success! Revoked token (if it existed)")
 
     def revoke_leases(self, target: str, *, prefix: bool, force: bool, sync: bool, local: bool) -> None:
-        """Revoke leases, and succeed even if there are none (`Difference.NOTHING_TO_DO`)."""
+        """Revoke leases, and succeed even if there are none."""
         target = target.strip("/")
         data = {} if force else {"sync": sync}
         if local:
@@ -64,7 +63,7 @@ class VaultTokens(Dialect):
         with self.app.client() as client:
             route = "revoke-force" if force else "revoke-prefix" if prefix else "revoke"
             response = client.logical.write(f"sys/leases/{route}/{target}", data)
-        if found_nothing(response.warnings):
+        if response.nothing_revoked:
             show_warnings(response)
         if force:
             click.echo(f"Success! Force revoked any leases with prefix: {target}")

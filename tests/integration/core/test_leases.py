@@ -178,7 +178,7 @@ def test_cli_looks_up_renews_and_revokes_leases(holdfast: Holdfast) -> None:
     assert lease.rpartition("/")[2] in (first, second)
     holdfast("lease", "revoke", "-sync", lease)
     assert "no such lease" in holdfast("lease", "lookup", lease, code=2)
-    assert "nothing was revoked" in holdfast("lease", "revoke", "-prefix", "clj", code=2)
+    assert "Nothing was revoked" in holdfast("lease", "revoke", "-prefix", "clj")
     holdfast("lease", "revoke", "-prefix", "cli/creds/web")
     eventually(lambda: holdfast_list(holdfast), "the prefix is revoked")
     assert "requires -prefix" in holdfast("lease", "revoke", "-force", lease, code=1)

@@ -350,7 +350,7 @@ class Model(Gate):
         if token is not None and token.batch:
             raise FailedPrecondition("a batch token ends by itself")
         if token is None or not self.lives(token) or token.space is not space:
-            raise NotFound("no such token")
+            return
         token.revoked = True
         for child in self.tokens:
             if orphaning and child.parent is token and not child.batch:

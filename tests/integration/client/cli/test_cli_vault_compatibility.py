@@ -65,7 +65,7 @@ def test_tokens_are_revoked_by_login_path(holdfast: Command) -> None:
     holdfast("token lookup", VAULT_TOKEN=token)
     assert "Revoked 1 token." in holdfast("lease revoke -prefix auth/userpass/login/amy").out
     holdfast("token lookup", VAULT_TOKEN=token, code=2)
-    assert "nothing was revoked" in holdfast("lease revoke -prefix auth/userpass/login/amy", code=2).err
+    assert "nothing was revoked" in holdfast("lease revoke -prefix auth/userpass/login/amy").err
 
 
 def test_repeated_flag_accumulates_values(holdfast: Command) -> None:

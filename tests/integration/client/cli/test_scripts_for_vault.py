@@ -54,7 +54,9 @@ def test_only_holdfast_fails_if_there_is_nothing_to_do(vault: Command, holdfast:
     token = vault("token create -field=token").out
     for line in (f"token revoke {token}",) * 2 + ("operator generate-root -cancel", "lease revoke -prefix none"):
         vault(line)
-    holdfast(f"token revoke {token}", code=2)
+    for line in (f"token revoke {token}", "token revoke -accessor=unknown", "lease revoke -prefix none"):
+        assert holdfast(line).out.strip() == "Nothing was revoked."
+        assert holdfast.json(line)["warnings"][0].startswith("nothing was revoked")
     holdfast("operator generate-root -cancel", code=2)
 
 

@@ -473,6 +473,7 @@ async def test_an_expired_custom_secret_id_can_be_registered_again() -> None:
     accessor = (await node.ask("update", path, {"secret_id": "custom"}))["secret_id_accessor"]
     node.time += 60
     await node.ask("update", path, {"secret_id": "custom"})
-    with pytest.raises(NotFound):
-        await node.ask("update", "auth/approle/role/web/secret-id-accessor/destroy", {"secret_id_accessor": accessor})
+    for route, data in (("-accessor", {"secret_id_accessor": accessor}), ("", {"secret_id": "unknown"})):
+        response = await node.respond("update", f"auth/approle/role/web/secret-id{route}/destroy", data)
+        assert response.warnings[0].startswith("nothing was revoked")
     await login(node, "custom")

@@ -84,8 +84,7 @@ def test_revocation_of_the_other_sites_token_never_succeeds_silently() -> None:
             warnings = await revoke(london, route, auth, vault_api=True)
             assert warnings.startswith("nothing was revoked")
             assert "revoke the token there too" in warnings
-            with pytest.raises(NotFound):
-                await revoke(london, route, auth)
+            assert await revoke(london, route, auth) == warnings
         with pytest.raises(NotFound):
             await revoke(london, "revoke-orphan", auth, vault_api=True)
         await revoke(paris, "revoke", auth)

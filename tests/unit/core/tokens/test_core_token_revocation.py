@@ -28,11 +28,13 @@ async def test_revocation_that_finds_nothing_says_so(vault_api: bool) -> None:
         ("revoke-accessor", {"accessor": "unknown"}),
         ("revoke-accessor", {"accessor": "hmac-sha256:" + "0" * 64}),
     ):
-        if vault_api:
-            assert found_nothing((await node.respond("update", f"auth/token/{route}", data)).warnings)
-        else:
-            with pytest.raises(NotFound):
-                await node.ask("update", f"auth/token/{route}", data)
+        assert found_nothing((await node.respond("update", f"auth/token/{route}", data)).warnings)
+    orphaning = node.respond("update", "auth/token/revoke-orphan", {"token": "hfs.unknown"})
+    if vault_api:
+        with pytest.raises(NotFound):
+            await orphaning
+    else:
+        assert found_nothing((await orphaning).warnings)
     assert found_nothing((await node.respond("update", "sys/leases/revoke", {"lease_id": "db/creds/a/b"})).warnings)
 
 
