@@ -84,6 +84,8 @@ class _Request(msgspec.Struct, frozen=True, gc=False):
 
 class _WrapInfo(msgspec.Struct, frozen=True, gc=False):
     ttl: int = 0
+    awaits_approval: bool = False
+    """Only recorded if the request asked for wrapping."""
 
 
 class _Response(msgspec.Struct, frozen=True, gc=False):
@@ -204,7 +206,9 @@ GROUP_FIELDS: Mapping[str, Callable[[Line], Any]] = {
     "limited_by": lambda line: msgspec.json.encode(line.auth.limited_by).decode(),
     "parameters": _describe_parameters,
     "wrap_ttl": attrgetter("response.wrap_info.ttl"),
-    "awaits_approval": lambda line: bool(line.response.wrap_info.ttl) and not line.request.wrap_ttl,
+    "awaits_approval": lambda line: (
+        line.response.wrap_info.awaits_approval if line.request.wrap_ttl else bool(line.response.wrap_info.ttl)
+    ),
     "effect_paths": lambda line: tuple(effect.path for effect in line.effects),
     "minute": lambda line: line.time[:16],
 }

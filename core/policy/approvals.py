@@ -218,7 +218,10 @@ async def defer(
         ttl_s=min(waits_s, request.wrap_ttl_s or waits_s),
         waiting=msgspec.msgpack.encode(waiting),
     )
-    return await store.store_under_new_token(txn, wrapped, scope=scope, now=now, random_bytes=random_bytes)
+    held = await store.store_under_new_token(txn, wrapped, scope=scope, now=now, random_bytes=random_bytes)
+    if request.wrap_ttl_s:  # otherwise, neither the client nor the audit log could tell it from a wrapped response
+        return Response(wrap_info={**(held.wrap_info or {}), "awaits_approval": True})
+    return held
 
 
 def approval_mounts() -> Sequence[SystemMount]:

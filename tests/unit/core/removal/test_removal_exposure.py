@@ -71,7 +71,9 @@ async def test_preview_lists_what_the_person_and_merged_entities_may_have_copied
         issued = [await node.ask("update", "pki/issue/web", {"common_name": "a"}, token=one) for one in (ann, lee, bob)]
         for options in ({"type": "batch"}, {"no_parent": True}, {"type": "batch", "no_parent": True, "ttl": "1h"}):
             await node.ask("update", "auth/token/create", options, token=ann)
-        assert (await node.respond("read", "secret/data/held", token=ann)).wrap_info
+        for wrap_ttl_s in (0, 60):
+            assert (await node.respond("read", "secret/data/held", token=ann, wrap_ttl_s=wrap_ttl_s)).wrap_info
+        await node.respond("read", "secret/data/db", token=ann, wrap_ttl_s=60)
         await node.ask("update", "pki/keys/generate/exported", {"key_type": "ec"}, token=ann)
         await node.ask("update", "ssh/issue/ops", {"key_type": "ed25519", "valid_principals": "ops"}, token=ann)
         await node.ask("update", "sys/mounts/upgraded/tune", {"options": {"version": "2"}})
@@ -83,7 +85,7 @@ async def test_preview_lists_what_the_person_and_merged_entities_may_have_copied
     finally:
         await node.devices.close()
     counts = {read["namespace"] + read["path"]: read["count"] for read in preview["secrets_read"]}
-    assert counts == dict.fromkeys(reads, 1) | {"secret/data/db": 2, "pki/keys/generate/exported": 1}
+    assert counts == dict.fromkeys(reads, 1) | {"secret/data/db": 3, "pki/keys/generate/exported": 1}
     certificates, ssh = preview["certificates"]
     (unrecalled,) = preview["not_recalled"]
     assert (unrecalled["path"], unrecalled["expire_time"]) == ("ssh/issue/ops", shift(ssh["last"], 7200))
