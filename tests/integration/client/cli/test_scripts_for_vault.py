@@ -56,7 +56,7 @@ def test_only_holdfast_fails_if_there_is_nothing_to_do(vault: Command, holdfast:
         vault(line)
     for line in (f"token revoke {token}", "token revoke -accessor=unknown", "lease revoke -prefix none"):
         assert holdfast(line).out.strip() == "Nothing was revoked."
-        assert holdfast.json(line)["warnings"][0].startswith("nothing was revoked")
+        assert holdfast(f"-format=json {line}").json["warnings"][0].startswith("nothing was revoked")
     holdfast("operator generate-root -cancel", code=2)
 
 
