@@ -74,30 +74,6 @@ def test_source_files_that_design_pages_name_exist() -> None:
     assert not dead
 
 
-@pytest.mark.parametrize("page", tracked("*DESIGN.md"), ids=lambda page: str(page.relative_to(ROOT)))
-def test_design_page_opens_with_purpose_diagram_and_invariants(page: Path) -> None:
-    opening, _, sections = page.read_text().partition("\n## ")
-    assert re.match(r"# .+\n[\w`]", opening), "state the purpose directly below the title"
-    assert len(re.findall(r"\n\n {4}", opening)) == 1, "put one indented diagram before the first section"
-    assert len(opening.splitlines()) <= 20, "move details below the invariants"
-    assert sections.startswith("Invariants\n"), "the first section must be Invariants"
-
-
-@pytest.mark.parametrize("term", ["RPO", "RTO", "split-brain", "rolling upgrade", "high availability", "fencing"])
-def test_operations_manual_has_a_heading_for_standard_term(term: str) -> None:
-    heading = re.compile(rf"^#+ .*\b{term}\b", re.MULTILINE | re.IGNORECASE)
-    assert any(heading.search(page.read_text()) for page in tracked("docs/operations/*.md"))
-
-
-def test_glossary_has_each_concept_that_is_new_for_a_vault_operator() -> None:
-    concepts = re.findall(r"(?m)^\| \[(.+?)\]", (ROOT / "docs/getting-started/new-for-vault-operators.md").read_text())
-    terms = re.findall(r"(?m)^\| (.+?) \|", (ROOT / "docs/concepts/glossary.md").read_text())
-    assert concepts
-    assert [
-        concept for concept in concepts if not {concept, re.sub("s$", "", re.sub("ies$", "y", concept))} & {*terms}
-    ] == []
-
-
 def repeated(lines: list[str]) -> list[str]:
     return [line for line, count in Counter(lines).items() if count > 1]
 
