@@ -46,6 +46,7 @@ from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
 from holdfast.core.plugin.internal.accounts import NAME_REUSED, Account
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
+from holdfast.core.plugin.internal.provider_accounts import ProviderAccount, ReportedAccount, account_fact
 from holdfast.core.plugin.presentation import EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unreachable
 
@@ -241,6 +242,9 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     known = {_ACCOUNT_ID: str(membership.id), ACCESS_TOKEN: ctx.data["token"], _BASE_URL: config.base_url}
     if await observations.get(view, f"ids/{membership.login.lower()}") not in (None, str(membership.id).encode()):
         known[NAME_REUSED] = "true"
+    if membership.id:
+        account = ProviderAccount(id=str(membership.id), source=config.base_url)
+        known |= account_fact(ReportedAccount(account=account, is_permanent=True))
     previous_names = await _record_name(view, membership)
     return msgspec.structs.replace(login, other_aliases=previous_names, known=known)
 

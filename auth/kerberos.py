@@ -28,9 +28,9 @@ from holdfast.auth.common.ldap_config import (
     rebuild_with_directory,
 )
 from holdfast.auth.common.ldap_mappings import LdapEntries
-from holdfast.auth.common.ldap_renewal import account_facts, check_active, record_groups, renew_login
+from holdfast.auth.common.ldap_renewal import account_facts, check_active, last_own_groups, record_groups, renew_login
 from holdfast.auth.common.ldap_search import Directory, Person, look_up, try_directory
-from holdfast.auth.common.policy_mappings import POLICIES, is_normalized, last_groups, policies_of
+from holdfast.auth.common.policy_mappings import POLICIES, is_normalized, policies_of
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.settings import Settings
 from holdfast.common import gssapi
@@ -166,7 +166,7 @@ class KerberosMethod:
         config = await _SETTINGS.find(view)
         if config is None or metadata.get("realm") != config.realm:
             return None
-        groups = await last_groups(view, name, metadata)
+        groups = await last_own_groups(view, name, metadata)
         return None if groups is None else await _login_of(view, config, name, groups)
 
     async def login_of_holder(

@@ -4,6 +4,7 @@ config            the LDAP server, and how to search it for users and groups (`C
 users/<name>      a user's additional policies and groups
 groups/<name>     a group's policies
 seen/<name>       a user's groups at the last login, used for token renewal
+ids/<name>        the directory's ID of the account that those groups are of
 
 The password is sent to the LDAP server and never stored. An unknown user gets the same error as a wrong password.
 The entity alias and the lockout use the entry's canonical name, whichever of its names the user typed.
@@ -23,7 +24,7 @@ from holdfast.auth.common.ldap_config import (
     rebuild_with_directory,
 )
 from holdfast.auth.common.ldap_mappings import LdapEntries
-from holdfast.auth.common.ldap_renewal import account_facts, check_active, record_groups, renew_login
+from holdfast.auth.common.ldap_renewal import account_facts, check_active, last_own_groups, record_groups, renew_login
 from holdfast.auth.common.ldap_search import (
     Directory,
     Person,
@@ -39,7 +40,6 @@ from holdfast.auth.common.policy_mappings import (
     WITH_GROUPS,
     Entry,
     is_normalized,
-    last_groups,
     load,
     load_seen,
     policies_of,
@@ -214,7 +214,7 @@ class LdapMethod:
         """Re-evaluate a login with the user's last known LDAP groups."""
         name = metadata.get("username", "")
         config = await _SETTINGS.find(view)
-        groups = await last_groups(view, name.lower(), metadata)
+        groups = await last_own_groups(view, name.lower(), metadata)
         return None if config is None or groups is None else await _login_of(view, config, name, groups, metadata)
 
     async def login_of_holder(

@@ -51,7 +51,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import Password, Policies
 from holdfast.core.plugin.helpers.holder_credentials import PASSWORD
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams, root_risks
-from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
+from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked, mark_without_lookup
 from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout
@@ -186,7 +186,7 @@ class RadiusMethod:
         if config is None or not name:
             return None
         if not config.reauthenticate_on_renewal:
-            return mark_unchecked(await _login_of(view, config, name), ctx.now)
+            return mark_without_lookup(await _login_of(view, config, name), ctx.now)
         if metadata.get(_SERVER) != config.server.endpoint:
             return None  # the token has no password for this server
         # No fallback: an unsigned rejection and an unanswered second factor both look like an outage.

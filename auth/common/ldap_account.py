@@ -79,11 +79,11 @@ def expiry(attributes: Attributes) -> float | None:
     """Return when the account expires, in Unix seconds, or None for never."""
     filetimes = [int(value) for value in attributes.get("accountexpires", ()) if value.isdecimal()]
     times = [value / 10**7 - _FILETIME_TO_UNIX_S for value in filetimes if value]
-    times += [_generalized_time(value) for name in _EXPIRY_TIMES for value in attributes.get(name, ())]
+    times += [generalized_time(value) for name in _EXPIRY_TIMES for value in attributes.get(name, ())]
     return min(times, default=None)
 
 
-def _generalized_time(text: str) -> float:
+def generalized_time(text: str) -> float:
     """Parse an LDAP time. One that cannot be parsed counts as past."""
     try:
         moment = datetime.fromisoformat(f"{text[:8]}T{text[8:]}")

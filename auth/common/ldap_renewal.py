@@ -2,6 +2,9 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 
+import msgspec
+
+from holdfast.auth.common import observations
 from holdfast.auth.common.ldap_search import Directory, Person, look_up
 from holdfast.auth.common.policy_mappings import last_groups, save_seen
 from holdfast.auth.common.rejections import LoginRejected
@@ -11,7 +14,8 @@ from holdfast.core.plugin import (
     Login,
     StorageView,
 )
-from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
+from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked, mark_without_lookup
+from holdfast.core.plugin.internal.provider_accounts import ProviderAccount, account_fact, reported_account
 
 _ACCOUNT, _HAS_PASSWORD = "ldap_account", "ldap_has_password"
 """Keys of `Login.known`, recorded for renewal: the canonical name, and whether the account had a password."""
@@ -22,7 +26,7 @@ _LAST_GROUPS = Fallback("config", "renewals use the last known groups, and do no
 def account_facts(person: Person) -> dict[str, str]:
     """Return the account properties to record at login, which a token renewal compares with the LDAP directory."""
     facts = {_ACCOUNT: person.alias.lower(), _HAS_PASSWORD: "true" if person.has_password else ""}
-    return {name: value for name, value in facts.items() if value}
+    return {name: value for name, value in facts.items() if value} | account_fact(person.account)
 
 
 def check_active(ctx: HandlerContext, person: Person) -> None:
@@ -44,7 +48,18 @@ async def record_groups(
     spellings = {spelling for group in found.groups for spelling in (group if case_sensitive else group.lower(), group)}
     groups = tuple(sorted(spellings))
     await save_seen(view, name, groups)
+    if found.account is not None:
+        await observations.put(view, f"ids/{name}", msgspec.json.encode(found.account.account))
     return groups
+
+
+async def last_own_groups(view: StorageView, name: str, renewal_data: Mapping[str, str]) -> tuple[str, ...] | None:
+    """Return the last known groups of a token's holder. None if there are none, or another account now has the name."""
+    if (own := reported_account(renewal_data)) is not None:
+        latest = await observations.get(view, f"ids/{name}")
+        if latest is not None and own.account.is_other_than(msgspec.json.decode(latest, type=ProviderAccount)):
+            return None
+    return await last_groups(view, name, renewal_data)
 
 
 async def renew_login(
@@ -60,23 +75,24 @@ async def renew_login(
 
     Returns None if the account is gone, disabled or expired, has lost its password, or if the name now leads to another
     account. renewal_data: holds the `account_facts` of the login."""
-    known_groups = await last_groups(view, name, renewal_data)
+    known_groups = await last_own_groups(view, name, renewal_data)
     if known_groups is None:
         return None
-    if directory is not None and directory.searches:
-        with _LAST_GROUPS.if_unreachable():
-            groups = await _search_groups(ctx, view, name, directory, renewal_data)
-            return None if groups is None else await build_login(groups)
+    if directory is None or not directory.searches:
+        return mark_without_lookup(await build_login(known_groups), ctx.now)
+    with _LAST_GROUPS.if_unreachable():
+        person = await ctx.compute(look_up, directory, name)
+        if person is None or not _is_active(ctx, person) or not _is_holder(person, renewal_data):
+            return None
+        groups = await record_groups(view, name, person, case_sensitive=directory.case_sensitive_names)
+        return msgspec.structs.replace(await build_login(groups), known=account_fact(person.account))
     return mark_unchecked(await build_login(known_groups), ctx.now)
 
 
-async def _search_groups(
-    ctx: HandlerContext, view: StorageView, name: str, directory: Directory, renewal_data: Mapping[str, str]
-) -> tuple[str, ...] | None:
-    person = await ctx.compute(look_up, directory, name)
-    if person is None or not _is_active(ctx, person):
-        return None
+def _is_holder(person: Person, renewal_data: Mapping[str, str]) -> bool:
+    """Return whether an entry is the one that logged in. If its ID has changed or is hidden, a new login must tell."""
+    own = reported_account(renewal_data)
+    if own is not None and (person.account is None or person.account.account.id != own.account.id):
+        return False
     facts = account_facts(person)
-    if any(fact in renewal_data and renewal_data[fact] != facts.get(fact) for fact in (_ACCOUNT, _HAS_PASSWORD)):
-        return None
-    return await record_groups(view, name, person, case_sensitive=directory.case_sensitive_names)
+    return all(renewal_data[fact] == facts.get(fact) for fact in (_ACCOUNT, _HAS_PASSWORD) if fact in renewal_data)

@@ -8,7 +8,7 @@ from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
-from holdfast.auth.common import ldap_account, ldap_groups
+from holdfast.auth.common import ldap_account, ldap_groups, ldap_ids
 from holdfast.common import insecure
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.limits import Budget
@@ -19,6 +19,7 @@ from holdfast.core.plugin import Boolean, Integer, Text
 from holdfast.core.plugin.forms import Defaulted, Password
 from holdfast.core.plugin.helpers.ldap import GROUPS, USERS, LdapEndpoint, connected, translate_failure
 from holdfast.core.plugin.helpers.ldap_probe import try_servers
+from holdfast.core.plugin.internal.provider_accounts import ReportedAccount
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotAttempted, Rejected, Unavailable, Unreachable
 
@@ -188,6 +189,7 @@ class Person(msgspec.Struct, frozen=True):
     problem: why the entry has no usable canonical name; empty if it has one.
     expires: when the account expires, in Unix seconds.
     has_password: whether the search account sees that the entry has a userPassword. The value is never read.
+    account: None if the directory shows no ID.
     """
 
     dn: str
@@ -198,6 +200,7 @@ class Person(msgspec.Struct, frozen=True):
     disabled: bool = False
     expires: float | None = None
     has_password: bool = False
+    account: ReportedAccount | None = None
 
 
 class _Entry(NamedTuple):
@@ -274,7 +277,8 @@ def _query_server(
             if entry is None:
                 return None
         if entry is None:  # the name is part of the DN, so no other name leads to this entry
-            return Person(dn, _groups(library, connection, directory, [name, typed_name], dn))
+            account = None if directory.upndomain else _read_account(library, connection, directory, dn)
+            return Person(dn, _groups(library, connection, directory, [name, typed_name], dn), account=account)
         return _describe(library, connection, directory, name, entry)
 
 
@@ -472,14 +476,20 @@ def _describe(library: Any, connection: Any, directory: Directory, name: str, en
     with_password = directory.has_account and _search(
         connection, directory, entry.dn, "(userPassword=*)", library.BASE, [library.NO_ATTRIBUTES]
     )
+    account = _read_account(library, connection, directory, entry.dn)
     return msgspec.structs.replace(
         person,
+        account=account,
         groups=_groups(library, connection, directory, [name, *names, *spellings], entry.dn),
         names=names,
         disabled=ldap_account.is_disabled(entry.attributes),
         expires=ldap_account.expiry(entry.attributes),
         has_password=bool(with_password),
     )
+
+
+def _read_account(library: Any, connection: Any, directory: Directory, dn: str) -> ReportedAccount | None:
+    return ldap_ids.read_account(library, connection, dn, directory.userdn, _user_attribute(directory))
 
 
 def _groups(library: Any, connection: Any, directory: Directory, usernames: Sequence[str], dn: str) -> tuple[str, ...]:

@@ -50,7 +50,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials.key_rotation import WORK_FOLDERS
 from holdfast.core.plugin.helpers.imported import IMPORTED
-from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked
+from holdfast.core.plugin.helpers.unchecked_accounts import mark_unchecked, mark_without_lookup
 from holdfast.core.plugin.internal.accounts import Account
 from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.internal.layout import CONFIGURATION, Layout, ObjectKind
@@ -239,7 +239,7 @@ class GcpMethod:
         try:
             with fallback.if_unreachable():  # an outage must not end tokens
                 _, is_checked = await _check_identity(ctx, view, await load_config(view), role, metadata)
-                return login if is_checked else mark_unchecked(login, ctx.now)
+                return login if is_checked else mark_without_lookup(login, ctx.now)
         except LoginRejected:
             return None
         login = await self.login_now(metadata, view)

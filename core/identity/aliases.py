@@ -117,7 +117,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
         changes["name"] = name
     is_renamed = name not in ("", alias.name) or accessor not in ("", alias.mount_accessor)
     if is_renamed:  # it may now be another person's
-        changes["claimed_name"] = msgspec.UNSET
+        changes |= {"claimed_name": msgspec.UNSET, "provider_account": msgspec.UNSET}
     if existing is None or accessor not in ("", alias.mount_accessor):
         changes |= {"mount_accessor": accessor, "site": entities.site.id if entities.site else msgspec.UNSET}
     if existing is None:

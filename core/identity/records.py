@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 
 import msgspec
 
+from holdfast.core.plugin.internal.provider_accounts import ProviderAccount
 from holdfast.storage.decoding import FORMAT, decode_record
 
 ALIASES_MAX = 64
@@ -57,6 +58,8 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True):
     """
     account_id: str | msgspec.UnsetType = msgspec.UNSET
     """The stored user whose login created it (`core/logins/succession.py`). Unset for the empty ID."""
+    provider_account: ProviderAccount | msgspec.UnsetType = msgspec.UNSET
+    """The account of the last login for which the provider showed an ID."""
     is_linked: bool | msgspec.UnsetType = msgspec.UNSET
     """Whether it applies to any account of its name. Read it with the function `is_linked`."""
     former_entities: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET

@@ -2,6 +2,7 @@
 
 removed/<entity>                          `RemovedPerson`
 removed-login/<accessor>/<hash of name>   the IDs of the people who had this alias name, in any letter case
+removed-login/<accessor>/id-<hash>        the same, by the ID that a provider gave their account
 removed-mount/<accessor>                  empty; the mount has entries in that index, so other mounts' logins skip it
 
 The record depends on neither the entity nor its aliases, which clients can write and delete. `Entity.removed` repeats
@@ -20,6 +21,7 @@ from holdfast.core.identity.records import Entity
 from holdfast.core.identity.sites import Site
 from holdfast.core.plugin import Login, StorageView
 from holdfast.core.plugin.internal.accounts import recorded_account_id
+from holdfast.core.plugin.internal.provider_accounts import ProviderAccount, ReportedAccount, reported_account
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.redacted import Redacted
@@ -37,6 +39,8 @@ class RemovedLogin(Redacted, frozen=True, kw_only=True):
     name: str
     account_id: str | None = None
     """Tells a stored user from a later one with the same name. None if only the name is known."""
+    provider_account: ProviderAccount | None = None
+    """As in `Alias`. That account is rejected under any name."""
     site: str = ""
     """As in `Alias`."""
     any_case: bool = False
@@ -73,8 +77,8 @@ async def add(view: StorageView, person: RemovedPerson) -> None:
     for login in person.logins:
         if await view.get(f"removed-mount/{login.mount_accessor}") is None:
             view.put(f"removed-mount/{login.mount_accessor}", b"")
-        path = _index_path(login.mount_accessor, login.name)
-        _put_ids(view, path, {*await _load_ids(view, path), entity_id})
+        for path in _list_index_paths(login):
+            _put_ids(view, path, {*await _load_ids(view, path), entity_id})
     await _mark_entity(view, entity_id, person.time, is_removed=True)
 
 
@@ -83,8 +87,8 @@ async def restore(view: StorageView, entity_id: str, now: datetime) -> None:
     if (person := await load(view, entity_id)) is not None:
         view.delete(f"{FOLDER}/{entity_id}")
         for login in person.logins:
-            path = _index_path(login.mount_accessor, login.name)
-            _put_ids(view, path, await _load_ids(view, path) - {entity_id})
+            for path in _list_index_paths(login):
+                _put_ids(view, path, await _load_ids(view, path) - {entity_id})
     await _mark_entity(view, entity_id, now, is_removed=False)
 
 
@@ -92,19 +96,44 @@ async def check_login(view: StorageView, accessor: str, login: Login, site: Site
     """Raise PermissionDenied if a login is a removed person's, whichever entity it would get."""
     if not await view.parsed(f"removed-mount/{accessor}", _exists):
         return
+    account_id, reported = recorded_account_id(login.known), reported_account(login.known)
+    if reported is not None and await _is_removed_account(view, accessor, reported.account, site):
+        raise PermissionDenied(REMOVED)
+    any_case = login.case_insensitive
     for name in (login.alias, *login.other_aliases):
-        account_id = recorded_account_id(login.known)
-        if await is_rejected(view, accessor, name, account_id, any_case=login.case_insensitive, site=site):
+        if await is_rejected(view, accessor, name, account_id, any_case=any_case, site=site, reported=reported):
             raise PermissionDenied(REMOVED)
 
 
+async def _is_removed_account(view: StorageView, accessor: str, account: ProviderAccount, site: Site | None) -> bool:
+    for entity_id in sorted(await _load_ids(view, _account_path(accessor, account))):
+        person = await load(view, entity_id)
+        for login in person.logins if person else ():
+            is_same = login.provider_account is not None and login.provider_account.id == account.id
+            if is_same and login.mount_accessor == accessor and await _is_at_site(login, site):
+                return True
+    return False
+
+
+async def _is_at_site(login: RemovedLogin, site: Site | None) -> bool:
+    return not login.site or site is None or login.site in await site.list_origins()
+
+
 async def is_rejected(
-    view: StorageView, accessor: str, name: str, account_id: str, *, any_case: bool, site: Site | None
+    view: StorageView,
+    accessor: str,
+    name: str,
+    account_id: str,
+    *,
+    any_case: bool,
+    site: Site | None,
+    reported: ReportedAccount | None = None,
 ) -> bool:
     """Return whether a removal has recorded an account or an external identity."""
-    async for _, login in find_by_name(view, accessor, name, any_case=any_case):
-        is_at_site = not login.site or site is None or login.site in await site.list_origins()
-        if is_at_site and login.account_id in (None, account_id):
+    async for person, login in find_by_name(view, accessor, name, any_case=any_case):
+        if reported is not None and reported.is_newcomer(login.provider_account, person.time):
+            continue
+        if await _is_at_site(login, site) and login.account_id in (None, account_id):
             return True
     return False
 
@@ -138,6 +167,15 @@ def _put_ids(view: StorageView, path: str, entity_ids: set[str]) -> None:
         view.put(path, " ".join(sorted(entity_ids)).encode())
     else:
         view.delete(path)
+
+
+def _list_index_paths(login: RemovedLogin) -> list[str]:
+    by_id = [_account_path(login.mount_accessor, login.provider_account)] if login.provider_account else []
+    return [_index_path(login.mount_accessor, login.name), *by_id]
+
+
+def _account_path(accessor: str, account: ProviderAccount) -> str:
+    return f"removed-login/{accessor}/id-{hashlib.sha256(account.id.encode()).hexdigest()}"
 
 
 def _index_path(accessor: str, name: str) -> str:

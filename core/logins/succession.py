@@ -2,7 +2,7 @@
 
 An alias that a login created belongs to that login's account. The first login of a later account takes the alias off
 its entity, and gets a new entity. Until then the alias stays, so the deleted user's entity can be found by it.
-The same happens when a provider's account logs in under a name that another account had (`NAME_REUSED`).
+The same happens when a provider's account logs in under a name that another account had (`provider_accounts.py`).
 
 Three things pass to the later account: an alias that an operator linked, the rejection of a disabled entity, and the
 MFA requirements of the former entity (`Alias.former_entities`).
@@ -20,7 +20,8 @@ from holdfast.core.identity.mfa.logins import LoginOrigin, own_ids
 from holdfast.core.identity.mfa.settings import EffectiveMfaSettings
 from holdfast.core.identity.records import Alias, Entity, is_linked, with_former_names
 from holdfast.core.plugin import Login
-from holdfast.core.plugin.internal.accounts import recorded_account_id
+from holdfast.core.plugin.internal.accounts import NAME_REUSED, recorded_account_id
+from holdfast.core.plugin.internal.provider_accounts import ProviderAccount, reported_account
 from holdfast.core.plugin.internal.replicas import is_served_elsewhere
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
@@ -30,7 +31,8 @@ from holdfast.storage.transaction import Transaction
 class Succession:
     """What a login must record on its alias, once it has an entity."""
 
-    account_id: str
+    account_id: str = ""
+    provider_account: ProviderAccount | None = None
     former_entities: tuple[str, ...] = ()
     is_shared: bool = False
     """Whether the users of several clusters share the alias, so that it can link only by name."""
@@ -46,6 +48,8 @@ class Succession:
     def _updated(self, alias: Alias) -> Alias:
         if self.is_shared:
             return replace(alias, is_linked=True)
+        if self.provider_account is not None:
+            alias = replace(alias, provider_account=self.provider_account)
         former = tuple(dict.fromkeys((*(alias.former_entities or ()), *self.former_entities)))
         return replace(alias, account_id=self.account_id or msgspec.UNSET, former_entities=former or msgspec.UNSET)
 
@@ -65,20 +69,33 @@ async def retire_aliases(txn: Transaction, directory: Directory, login: Login, a
 
 
 async def retire_reused_name(
-    txn: Transaction, directory: Directory, login: Login, at: LoginOrigin
+    txn: Transaction, directory: Directory, login: Login, at: LoginOrigin, *, without_primary: bool
 ) -> Succession | None:
-    """Remove the aliases of the login's name, but not those of its account's earlier names."""
+    """Remove the aliases that a provider's other account left. Return None if nothing is to be recorded."""
     if at.waiting:  # the login did so before it asked for an MFA code
         return None
     if await txn.feature_level() < FeatureLevel.V0_10 or await _shares_aliases(txn, at):
         return None
-    accessor = at.mount.accessor
-    spellings = [name for name in (login.alias, *login.other_aliases) if name.lower() == login.alias.lower()]
-    entities = await entities_of_aliases(directory, accessor, spellings)
-    if any(entity.disabled or entity.removed for entity in entities):  # it rejects the login
+    accessor, reported = at.mount.accessor, reported_account(login.known)
+    account = None if reported is None else reported.account
+    entities = await entities_of_aliases(directory, accessor, (login.alias, *login.other_aliases))
+    if any(entity.disabled for entity in entities):  # it rejects the login
         return None
-    outdated = [entity for entity in entities if not is_linked(_alias_of(entity, accessor), entity)]
-    return Succession(account_id="", former_entities=await _remove_aliases(txn, directory, at, outdated))
+
+    def is_outdated(entity: Entity) -> bool:
+        alias = _alias_of(entity, accessor)
+        if is_linked(alias, entity):
+            return False
+        if account is not None and alias.provider_account and alias.provider_account.source == account.source:
+            return account.is_other_than(alias.provider_account)
+        return NAME_REUSED in login.known and alias.name.lower() == login.alias.lower() and not entity.removed
+
+    outdated = list({entity.id: entity for entity in entities if is_outdated(entity)}.values())
+    if entities and not outdated:
+        is_recorded = _alias_of(entities[0], accessor).provider_account == account
+        if is_recorded or without_primary:  # recording it is not worth a failed login
+            return None
+    return Succession(provider_account=account, former_entities=await _remove_aliases(txn, directory, at, outdated))
 
 
 async def _remove_aliases(

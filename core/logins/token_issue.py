@@ -15,7 +15,8 @@ from holdfast.core.logins.succession import retire_aliases, retire_reused_name
 from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
 from holdfast.core.plugin.forms import contained
-from holdfast.core.plugin.internal.accounts import ACCOUNT_ID, NAME_REUSED
+from holdfast.core.plugin.internal.accounts import ACCOUNT_ID
+from holdfast.core.plugin.internal.provider_accounts import PROVIDER_ACCOUNT
 from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.token_origins import LoginAlias
 from holdfast.core.tokens import store, tokens_prefix
@@ -67,8 +68,10 @@ async def resolve_entity(
     succession = None
     if has_users(at.mount):
         succession = await retire_aliases(txn, Directory(identity, site), login, at)
-    elif NAME_REUSED in login.known:
-        succession = await retire_reused_name(txn, Directory(identity, site), login, at)
+    elif PROVIDER_ACCOUNT in login.known and at.mount.plugin is None:
+        succession = await retire_reused_name(
+            txn, Directory(identity, site), login, at, without_primary=without_primary
+        )
     entity_id = await entity_of_login(
         identity,
         at.mount.accessor,

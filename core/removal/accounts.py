@@ -33,6 +33,7 @@ async def list_logins(txn: Transaction, scope: Scope, entity: Entity) -> tuple[R
             mount_accessor=alias.mount_accessor,
             name=alias.name,
             account_id=await _find_account_id(txn, scope, mounts.get(alias.mount_accessor), alias, entity),
+            provider_account=alias.provider_account or None,
             site=alias.site or "",
             any_case=spelling != other_case,
         )

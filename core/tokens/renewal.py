@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from holdfast.core import versions
 from holdfast.core.fairness.queue import Tenant
 from holdfast.core.identity import cached_policies_of, identity_prefix, refresh_groups
 from holdfast.core.logins.token_issue import bounds, initial_ttl
@@ -18,8 +19,10 @@ from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import HandlerContext, Login
 from holdfast.core.plugin.forms import common
 from holdfast.core.plugin.helpers import unchecked_accounts
+from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.internal.accounts import recorded_account_id
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
+from holdfast.core.plugin.internal.provider_accounts import PROVIDER_ACCOUNT, reported_account
 from holdfast.core.policy_names import DEFAULT_POLICY
 from holdfast.core.tokens import roles, store
 from holdfast.core.tokens.ceilings import FindRestricting
@@ -30,6 +33,8 @@ from holdfast.storage.transaction import Transaction
 
 _VAULT_IGNORES_POLICY_CHANGES = frozenset(("approle", "aws", "azure", "jwt", "kubernetes", "oidc"))
 """The auth methods whose tokens Vault renews, with their original policies, after the role's policies have changed."""
+
+_PROVIDER_CLOCK_SKEW_S = 300
 
 _LOG_IN = "log in again"
 _CREATE = "create a new token"
@@ -122,8 +127,9 @@ class Renewal:
         if mount.plugin is not None:  # it may have replaced its internal data, such as a refresh token
             entry = msgspec.structs.replace(entry, renewal_data=login.known)
         else:
-            renewal_data = unchecked_accounts.apply_limit(entry.renewal_data, login, ctx.now, entry.expires)
-            entry = msgspec.structs.replace(entry, renewal_data=renewal_data)
+            renewal_data = await self._count_from_upgrade(entry, login)
+            renewal_data = unchecked_accounts.apply_limit(renewal_data, login, ctx.now, entry.expires)
+            entry = _bind_account(msgspec.structs.replace(entry, renewal_data=renewal_data), login)
         if not await self._may_keep_policies(entry, login, mount):
             raise FailedPrecondition(f"the policies for this login have changed since the token was issued: {_LOG_IN}")
         facts = ctx.caller.facts if ctx.caller.entity_id == entry.entity_id else None
@@ -141,6 +147,21 @@ class Renewal:
             explicit_max_ttl_s=login.explicit_max_ttl_s,
             num_uses=login.num_uses,
         )
+
+    async def _count_from_upgrade(self, entry: TokenEntry, renewal: Login) -> dict[str, str]:
+        """Return a token's `renewal_data`, marked as unchecked since the upgrade if its login predates such marks.
+
+        That excludes an outage, a token that was renewed since, and an imported one, which may have arrived later.
+        """
+        data = entry.renewal_data
+        if unchecked_accounts.WITHOUT_LOOKUP not in renewal.known:
+            return data
+        if unchecked_accounts.UNCHECKED_SINCE in data or IMPORTED in data:
+            return data
+        upgraded = await versions.find_upgrade_time(self._tree.view(versions.PREFIX), unchecked_accounts.FIRST_RELEASE)
+        if upgraded is None or upgraded <= (entry.renewed or entry.created).timestamp():
+            return data
+        return {**data, unchecked_accounts.UNCHECKED_SINCE: str(int(upgraded))}
 
     async def _may_keep_policies(self, entry: TokenEntry, login: Login, mount: Mount) -> bool:
         """Return whether a token may keep its policies although a new login would get `login`'s.
@@ -180,6 +201,16 @@ class Renewal:
         if login is None:
             raise FailedPrecondition(f"the auth method no longer accepts the holder of this token: {_LOG_IN}")
         return login, mount
+
+
+def _bind_account(entry: TokenEntry, renewal: Login) -> TokenEntry:
+    """Give a token that has recorded no provider's account the one that has its name, unless that one is newer."""
+    if PROVIDER_ACCOUNT in entry.renewal_data or (reported := reported_account(renewal.known)) is None:
+        return entry
+    if reported.created is not None and reported.created > entry.created.timestamp() + _PROVIDER_CLOCK_SKEW_S:
+        raise FailedPrecondition(f"the account with this name was created after the token: {_LOG_IN}")
+    renewal_data = {**entry.renewal_data, PROVIDER_ACCOUNT: renewal.known[PROVIDER_ACCOUNT]}
+    return msgspec.structs.replace(entry, renewal_data=renewal_data)
 
 
 def _narrow(

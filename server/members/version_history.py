@@ -10,11 +10,10 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.helpers.times import rfc3339
-from holdfast.core.plugin.names import scan
+from holdfast.core.versions import PREFIX, load_first_led
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
-PREFIX = "local/versions"
 REST_S = 60.0
 _TIMEOUT_S = 10.0
 
@@ -48,10 +47,7 @@ class VersionHistory:
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
-    since = {}
-    async for version in scan(view, ""):
-        if record := await view.get(version):
-            since[version] = float(msgspec.msgpack.decode(record))
+    since = await load_first_led(view)
     keys, versions, before = sorted(since, key=since.__getitem__), {}, None
     for version in keys:
         installed = rfc3339(datetime.fromtimestamp(since[version], UTC))

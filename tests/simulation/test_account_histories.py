@@ -40,6 +40,10 @@ def test_sample_history(database: Postgres, method: str, seed: int) -> None:
     assert min(counts["judged True"], counts["judged False"]) > 50
 
 
+def test_sample_history_with_a_reused_ldap_name(database: Postgres) -> None:
+    assert run_history(database, _BY_NAME["ldap"], 0, steps=12)["reuse_name"] > 1
+
+
 @pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", select_seeds(5))
 @pytest.mark.parametrize("method", _BY_NAME)

@@ -19,10 +19,21 @@ UNCHECKED_SINCE = ":unchecked_since"
 RENEWABLE_UNTIL = ":renewable_until"
 """The key of the Unix time beyond which the latest renewal may not extend the token, if that renewal was marked."""
 
+WITHOUT_LOOKUP = ":without_lookup"
+"""The key in a renewal's `Login.known` that `mark_without_lookup` adds."""
+
+FIRST_RELEASE = (0, 10)
+"""Earlier releases marked no login, so their tokens without a lookup count from the upgrade to this one."""
+
 
 def mark_unchecked(login: Login, now: datetime) -> Login:
     """Return a login or renewal whose account the provider has not confirmed, or will not be able to confirm."""
     return msgspec.structs.replace(login, known={**login.known, UNCHECKED_SINCE: str(int(now.timestamp()))})
+
+
+def mark_without_lookup(renewal: Login, now: datetime) -> Login:
+    """Return a renewal that is unchecked because of the configuration, and not because of an outage."""
+    return mark_unchecked(msgspec.structs.replace(renewal, known={**renewal.known, WITHOUT_LOOKUP: "true"}), now)
 
 
 def apply_limit(

@@ -18,7 +18,7 @@ ACCOUNT_ID = ":stored_account"
 """The key of the ID in `Login.known`, and so in a token's `renewal_data`. It is absent for the empty ID."""
 
 NAME_REUSED = ":name_reused"
-"""A key in `Login.known`: the provider says that the last login under this alias name was another account's."""
+"""A key in `Login.known`: the last login under this name was another account's, which the alias may not record."""
 
 UNDATED = datetime.fromtimestamp(0, UTC)
 """The creation time of an account that has none stored, like those from below feature level 8."""

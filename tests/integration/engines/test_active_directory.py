@@ -86,6 +86,17 @@ async def login(node: CoreNode, name: str) -> dict[str, Any]:
     return await node.auth(f"auth/ldap/login/{name}", {"password": PASSWORD}, token="")
 
 
+async def test_a_later_user_of_a_name_inherits_neither_entity_nor_token(domain: Domain) -> None:
+    node, name = await domain.method(), domain.add_user()
+    former = await login(node, name)
+    assert (await login(node, name))["entity_id"] == former["entity_id"]
+    domain.admin.delete(dn_of(name))
+    domain.change(domain.add_user(), ldap3.MODIFY_REPLACE, "sAMAccountName", name)
+    with pytest.raises(FailedPrecondition):
+        await node.auth("auth/token/renew-self", token=former["client_token"])
+    assert (await login(node, name))["entity_id"] != former["entity_id"]
+
+
 async def test_an_account_that_has_already_left_its_group_is_revoked(domain: Domain) -> None:
     rig, group, entry = await domain.engine(), domain.add_group(), dn_of("{{.Username}}")
     membership = f"dn: {dn_of(group)}\nchangetype: modify\nadd: member\nmember: {entry}\n-\n"

@@ -55,6 +55,7 @@ GATED: dict[str, str] = {
     "core.tokens.batch_creators:BatchRevocation": "written only for a Removal that is_recorded",
     "core.identity.records:Alias.account_id": "only an account from level 9 has an ID",
     "core.identity.records:Alias.former_entities": "only an account from level 9 takes over an alias",
+    "core.identity.records:Alias.provider_account": "retire_reused_name compares the level",
     "core.identity.records:Alias.is_linked": "aliases._write compares the level, and a login needs an account ID",
     "core.leases.entries:LeaseEntry.user": "postprocess.register compares the level",
     "core.tokens.users:User": "only in LeaseEntry.user",
@@ -73,6 +74,8 @@ GATED: dict[str, str] = {
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
 SEPARATE: dict[str, str] = {
+    "core.plugin.internal.provider_accounts:ProviderAccount": "ids/ of a mount, which the release does not read",
+    "core.plugin.internal.provider_accounts:ReportedAccount": "text under a new key of a token's `renewal_data`",
     "core.leases.remnants:Remnant": "local/removal-state/remnants/, which only adds to a status",
     "core.removal.records:Created": "below removal-state/; it only adds to the status of the run that it names",
     "core.removal.records:Remainder": "only in Created",
@@ -80,6 +83,7 @@ SEPARATE: dict[str, str] = {
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {
+    "auth.common.ldap_search:Person",
     "core.tokens.users:_UserRecord",
     "cluster.raft.consensus:PeerProgress",
     "cluster.raft.messages:AppendReply",

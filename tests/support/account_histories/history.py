@@ -6,11 +6,16 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any
+from unittest import mock
 
 from support.account_histories.deployments import MANAGED, PASSWORD, Deployment
 from support.account_histories.model import Alias, Entity, Model, Name, Token
 from support.virtual.owner_logins import METHODS, Method
 
+from holdfast.auth import kerberos, ldap
+from holdfast.auth.common import ldap_renewal
+from holdfast.auth.common.ldap_search import Person
+from holdfast.core.plugin.internal.provider_accounts import ProviderAccount, ReportedAccount
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unauthenticated
 
 _TOKENS_MAX = 9
@@ -54,7 +59,23 @@ class History:
     async def run(self, steps: Sequence[Step] | int) -> None:
         """Take the given steps, or a number of random ones."""
         if isinstance(steps, int):
-            steps = self._rng.choices(list(STEPS), list(STEPS.values()), k=steps)
+            weights = STEPS | ({History.reuse_name: 4} if self._model.names[0].is_in_directory else {})
+            steps = self._rng.choices(list(weights), list(weights.values()), k=steps)
+        with (
+            mock.patch.object(ldap, "authenticate_user", self._look_up),
+            mock.patch.object(kerberos, "look_up", self._look_up),
+            mock.patch.object(ldap_renewal, "look_up", self._look_up),
+        ):
+            await self._take(steps)
+
+    def _look_up(self, *_: object) -> Person:
+        """Return the directory's `ada`, whose entry is newer than any removal."""
+        account = ProviderAccount(id=str(self._model.names[0].holder), source="directory")
+        return Person(
+            "cn=ada", ("ops",), account=ReportedAccount(account=account, created=2**40, oldest_peer_created=1)
+        )
+
+    async def _take(self, steps: Sequence[Step]) -> None:
         await self._set_up()
         for step in steps:
             self._site = self._rng.randrange(self._deployment.sites)
@@ -143,11 +164,12 @@ class History:
             entity = self._model.add_entity(auth["entity_id"])
             (alias,) = (await self._ask("read", f"identity/entity/id/{entity.id}"))["aliases"]
             name.alias, name.alias_name = (
-                Alias(alias["id"], entity, name.account if name.is_user else None),
+                Alias(alias["id"], entity, name.identity),
                 alias["name"],
             )
         self._expect(auth["entity_id"] == entity.id, True, f"{name.path} gets the entity of its alias")
-        token = Token(auth["client_token"], site, name, name.account, entity, auth["token_type"], ("", ""))
+        name.alias.last_holder = name.holder
+        token = Token(auth["client_token"], site, name, name.account, entity, auth["token_type"], ("", ""), name.holder)
         if token.kind == "service" and self._rng.random() < 0.25:
             child = (await self._ask_as(token, "update", "auth/token/create")).auth
             token = replace(token, value=child["client_token"], kind="child")
@@ -231,6 +253,10 @@ class History:
         await self._delete_account(name)
         await self._write_account(name)
 
+    async def reuse_name(self) -> None:
+        """The directory gives the name to another person."""
+        self._choose_name(lambda name: name.is_in_directory).holder += 1
+
     async def grant_payroll(self) -> None:
         entity = self._choose_entity(lambda entity: not entity.is_privileged)
         if self._rng.random() < 0.5:
@@ -266,7 +292,9 @@ class History:
         entity = self._choose_entity(lambda one: one is own or name.method.name not in self._model.mounts_of(one))
         place = {"name": name.alias_name, "mount_accessor": self._accessors[name.method.name]}
         written = await self._write("identity/entity-alias", canonical_id=entity.id, **place)
-        name.alias = Alias(written["id"] if written else name.alias.id, entity, None)
+        name.alias = Alias(
+            written["id"] if written else name.alias.id, entity, None, name.alias and name.alias.last_holder
+        )
 
     async def rename_alias(self) -> None:
         name = self._choose_name(lambda name: name.alias and not name.is_managed)

@@ -26,6 +26,8 @@ class Alias:
     entity: Entity
     account: int | None
     """The account whose login created it, or None if it applies to every account of its name."""
+    last_holder: int | None = None
+    """The `Name.holder` of its last login."""
 
 
 @dataclass(eq=False)
@@ -36,6 +38,8 @@ class Name:
     is_managed: bool = False
     """Whether Terraform manages the user, their entity and their alias."""
     account: int | None = None
+    holder: int = 1
+    """Counts the people to whom a directory has given the name."""
     alias: Alias | None = None
     alias_name: str = ""
     credentials: dict[str, Any] = field(default_factory=dict)
@@ -46,13 +50,24 @@ class Name:
         return self.method.name == "userpass"
 
     @property
+    def is_in_directory(self) -> bool:
+        return self.method.name in ("ldap", "kerberos")
+
+    @property
+    def identity(self) -> int | None:
+        """What tells the present account from earlier ones, or None if only the name is known."""
+        if self.is_in_directory:
+            return self.holder
+        return self.account if self.is_user else None
+
+    @property
     def path(self) -> str:
         return f"auth/{self.method.name}/{self.method.account}"
 
     @property
     def entity(self) -> Entity | None:
         """The entity that a login must get, or None for a new one."""
-        return self.alias.entity if self.alias and self.alias.account in (None, self.account) else None
+        return self.alias.entity if self.alias and self.alias.account in (None, self.identity) else None
 
 
 @dataclass(eq=False)
@@ -66,6 +81,7 @@ class Token:
     """A login's `service` or `batch` token, or the `child` of a login's token."""
     database_user: tuple[str, str]
     """The name and the password from its lease."""
+    holder: int
     is_revoked: bool = False
 
     @property
@@ -75,7 +91,8 @@ class Token:
     @property
     def is_renewable(self) -> bool:
         has_source = self.kind == "child" or self.name.method.is_mapping or self.account == self.name.account
-        return self.is_valid and self.kind != "batch" and has_source
+        is_holders = self.kind == "child" or self.holder == self.name.holder
+        return self.is_valid and self.kind != "batch" and has_source and is_holders
 
     def __str__(self) -> str:
         return f"the {self.kind} token of {self.name.path} #{self.account} at site {self.site}"
@@ -97,7 +114,7 @@ class Model:
     def can_log_in(self, name: Name) -> bool:
         if name.account is None and not name.method.is_mapping:
             return False
-        recorded = {(name, None), (name, name.account)}
+        recorded = {(name, None), (name, name.identity)}
         if any(entity.rejected & recorded for entity in self.entities):
             return False
         return name.entity is None or not name.entity.is_removed
@@ -138,7 +155,9 @@ class Model:
         self._revoke_tokens(entity)
         aliases = entity.last_aliases | {name: name.alias for name in self.names_of(entity)}
         for name, alias in aliases.items():
-            if not name.is_user:
+            if name.is_in_directory:
+                entity.rejected.add((name, alias.last_holder))
+            elif not name.is_user:
                 entity.rejected.add((name, None))
             elif account := alias.account or name.account:
                 entity.rejected.add((name, account))

@@ -64,7 +64,7 @@ def self_signed(folder: Path, name: str) -> tuple[Path, Path]:
     return certificate, key
 
 
-def _create_database(program: str, folder: Path, settings: str, access: str, name: str) -> None:
+def _create_database(program: str, folder: Path, settings: str, access: str, name: str, first_rules: str) -> None:
     certificate, key = self_signed(folder, name)
     (folder / "data").mkdir()
     schemas = "\n".join(f"include {SCHEMA}/{name}.schema" for name in ("core", "cosine", "inetorgperson"))
@@ -78,6 +78,7 @@ TLSCertificateKeyFile {key}
 database mdb
 suffix "{BASE}"
 directory {folder}/data
+{first_rules}
 access to attrs=userPassword by dn.subtree="{MANAGER}" write by self write by anonymous auth by * none
 access to * by dn.subtree="{MANAGER}" write by dn.exact="{SEARCHER}" read by self read by * {access}
 """)
@@ -92,16 +93,22 @@ access to * by dn.subtree="{MANAGER}" write by dn.exact="{SEARCHER}" read by sel
 
 @contextmanager
 def slapd(
-    folder: Path, settings: str = "", ports: Sequence[int] = (), *, access: str = "none", name: str = "IP:127.0.0.1"
+    folder: Path,
+    settings: str = "",
+    ports: Sequence[int] = (),
+    *,
+    access: str = "none",
+    name: str = "IP:127.0.0.1",
+    first_rules: str = "",
 ) -> Iterator[Slapd]:
     """Run a server until the block ends, with the data of an earlier run.
 
     settings: global lines for slapd.conf. access: what anybody may do with other entries, such as "read".
-    name: the certificate's subject alternative name.
+    name: the certificate's subject alternative name. first_rules: access rules that precede the others.
     """
     program = require("slapd")
     if not (folder / "slapd.conf").exists():
-        _create_database(program, folder, settings, access, name)
+        _create_database(program, folder, settings, access, name, first_rules)
     ports = ports or free_ports(2)
     plain, secure = (f"{kind}://127.0.0.1:{port}" for kind, port in zip(("ldap", "ldaps"), ports, strict=True))
     server = subprocess.Popen(

@@ -2,6 +2,7 @@
 
 import json
 from typing import Any
+from unittest import mock
 
 import pytest
 from support.fakes.github import GitHub
@@ -14,6 +15,7 @@ from holdfast.auth.common import ldap_renewal
 from holdfast.auth.common.ldap_search import Person
 from holdfast.auth.github import GithubMethod
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated, Unreachable
+from holdfast.server.members.version_history import VersionHistory
 
 HOUR_S = 3600
 _DIRECTORY = {"url": "ldap://127.0.0.1:1", "userdn": "dc=shop", "userattr": "uid"}
@@ -75,12 +77,39 @@ async def test_an_own_maximum_replaces_the_limit_also_for_a_periodic_token(maxim
     assert [await renew(node, token, after_h=19) for _ in range(2)] == [20, 12]
 
 
-async def test_a_token_of_the_previous_release_counts_from_its_first_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
+async def lead_as(node: CoreNode, version: str, *, after_h: int) -> None:
+    node.time += after_h * HOUR_S
+    await VersionHistory(version, node.consensus, node.open_barrier, node.runtime).step()
+
+
+@pytest.mark.parametrize("name", _WITHOUT_LOOKUP)
+async def test_a_token_of_the_previous_release_counts_from_the_upgrade(
+    name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with monkeypatch.context() as previous:
-        previous.setattr(radius, "mark_unchecked", lambda login, _now: login)
-        node, token = await log_in("radius", token_period="20h")
-        await renew(node, token, after_h=19)
-    assert [await renew(node, token, after_h=19) for _ in range(2)] == [20, 5]
+        for module in (radius, ldap, kerberos):
+            previous.setattr(module, "mark_unchecked", lambda login, _now: login)
+        node, token = await log_in(name, token_period="20h")
+    await lead_as(node, "0.9.0", after_h=1)
+    await lead_as(node, "0.10.0", after_h=4)
+    await lead_as(node, "0.11.0", after_h=4)
+    assert await renew(node, token, after_h=6) == 14
+
+
+async def test_an_outage_does_not_count_from_the_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ldap_renewal, "look_up", mock.Mock(side_effect=Unreachable("the directory does not respond")))
+    node, token = await log_in("ldap", token_period="40h", binddn="cn=reader", bindpass="p")
+    await lead_as(node, "0.10.0", after_h=1)
+    assert await renew(node, token, after_h=30) == 24
+
+
+async def test_a_lookup_that_is_turned_off_does_not_count_from_the_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ldap_renewal, "look_up", lambda *_: Person("ada", ()))
+    node, token = await log_in("ldap", token_period="20h", discoverdn=True)
+    await lead_as(node, "0.10.0", after_h=1)
+    await renew(node, token, after_h=15)
+    await node.ask("update", "auth/people/config", {"discoverdn": False})
+    assert await renew(node, token, after_h=15) == 20
 
 
 async def test_an_outage_counts_from_its_start_and_a_check_ends_it(monkeypatch: pytest.MonkeyPatch) -> None:
