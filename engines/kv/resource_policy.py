@@ -170,6 +170,8 @@ def _check_denial(statement: Mapping[str, Any]) -> None:
     for principal in _principals(statement):
         if _parse_principal(principal.rstrip()) is None:  # "role/ " names no role
             raise _malformed('can deny access only to users, roles, accounts or "*"')
+        if principal != principal.strip() or principal.endswith(('"', "'", '"]')):
+            raise _malformed("has quotes or white space around a principal, which would match nobody: remove them")
     for pattern in _as_string_list(statement.get("Action", [])):
         if not any(_action_matches(action, pattern) for action in AWS_ACTIONS.values()):
             known = ", ".join(sorted(set(AWS_ACTIONS.values())))

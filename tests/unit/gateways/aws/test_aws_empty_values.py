@@ -191,14 +191,14 @@ async def test_only_a_misspelled_member_is_rejected() -> None:
 
 
 @pytest.mark.parametrize("form", DENIALS)
-async def test_empty_element_drops_no_denial(form: str) -> None:
+async def test_empty_or_mistyped_element_drops_no_denial(form: str) -> None:
     account = await Account().create()
     policy = {"Statement": [DENIALS[form]]}
     await account.ok("PutResourcePolicy", SecretId=TARGET, ResourcePolicy=json.dumps(policy))
     assert await account.observe() == account.facts
     wider = [
         case
-        for case, variant in vary(policy)
+        for case, variant in (*vary(policy), *mistype_document(policy))
         if await account.attempt("PutResourcePolicy", {"SecretId": TARGET, "ResourcePolicy": json.dumps(variant)})
         - {f"shows {TARGET}"}
     ]
