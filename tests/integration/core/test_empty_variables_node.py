@@ -240,4 +240,23 @@ def test_vault_command_keeps_the_usual_spellings(site: Site) -> None:
             assert (ended.code, ended.err) == (0, ""), (namespace, line)
         site.write(f"{namespace}sys/mounts/own", type="kv", options={"version": "2"})
         site.write(f"{namespace}own/data/a", data={"a": "1"})
-        assert run_as_vault(environment, site.running.cluster.directory, "kv", "copy", "own/a", "own/b").code == 0
+        directory = site.running.cluster.directory
+        document = directory / f"exported-{len(namespace)}.json"
+        for line, code in (  # the commands that Vault lacks
+            ("kv copy own/a own/app/b", 0),
+            ("kv copy -mount=own/ a c", 0),
+            ("kv copy -recursive -mount=own/ app copied", 0),
+            ("kv move -recursive -mount=own/ copied moved", 0),
+            ("kv search own/ b", 0),
+            ("kv search -mount=own/ app/ b", 0),
+            (f"kv export own/app/ {document}", 0),
+            (f"kv import -yes -mount=own/ imported {document}", 0),
+            (f"kv import -yes own/ {document}", 1),
+            (f"kv import -yes -mount=/ own/other {document}", 1),
+            (f"kv import -yes -mount=own// other {document}", 1),
+            ("kv move -recursive own/app/ own/other", 1),
+        ):
+            ended = run_as_vault(environment, directory, *line.split())
+            assert ended.code == code, (namespace, line, ended)
+        listed = site.send("LIST", f"{namespace}own/metadata").json()["data"]["keys"]
+        assert set(listed) - {"copied/"} == {"a", "app/", "c", "imported/", "moved/"}
