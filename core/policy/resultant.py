@@ -37,7 +37,7 @@ async def list_resultant(acls: Sequence[Acl], locate: Locate) -> dict[str, froze
     async for pattern in paced([pattern for pattern in limiting if pattern not in result]):
         listed, usable = await _evaluate(pattern, locate)
         if listed:  # the pattern lies within one of the token's own grants, which it may narrow
-            result[pattern] = usable or _DENIED
+            result[pattern] = frozenset(usable) or _DENIED
     return result
 
 

@@ -9,7 +9,12 @@ MUTANTS = (
     Mutant(
         "slips_duration_rounds_to_zero",
         "ttl=500ms gives a token with the default TTL, and a secret ID that never expires",
-        Edit("core/plugin/fields.py", "Duration.read", "whole_seconds(given)", "int(given)"),
+        Edit(
+            "core/plugin/fields.py",
+            "Duration.read",
+            "float(given) if self.exact else whole_seconds(given)",
+            "float(given) if self.exact else int(given)",
+        ),
         (f"{_PARAMETERS}::test_duration_is_the_meant_one_or_an_error",),
     ),
     Mutant(
