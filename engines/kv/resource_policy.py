@@ -8,6 +8,7 @@ all tokens except those with the root policy. A denial that cannot be enforced i
 
 import fnmatch
 import json
+import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -28,6 +29,8 @@ _PRINCIPAL_KINDS = frozenset(("AWS", "Service", "Federated", "CanonicalUser"))
 _NARROWING_OPERATORS = frozenset(("StringEquals", "StringEqualsIgnoreCase", "ArnEquals"))
 _NARROWING_KEYS = ("aws:principalaccount", "aws:principalarn", "aws:principalorg", "aws:source")
 """The prefixes of the condition keys that restrict a grant to known callers."""
+_BEFORE_ARN = re.compile(r"(?<=[\s,\"'])(?=arn:)")
+_PASTED = " \t\r\n,\"'"
 
 
 @dataclass(frozen=True, repr=False)
@@ -170,8 +173,10 @@ def _check_denial(statement: Mapping[str, Any]) -> None:
     for principal in _principals(statement):
         if _parse_principal(principal.rstrip()) is None:  # "role/ " names no role
             raise _malformed('can deny access only to users, roles, accounts or "*"')
-        if principal != principal.strip() or principal.endswith(('"', "'", '"]')):
-            raise _malformed("has quotes or white space around a principal, which would match nobody: remove them")
+        if _find_meant_principals(principal) != [principal]:
+            raise _malformed(
+                "has quotes, commas or white space around a principal: remove them, and give several as a JSON list"
+            )
     for pattern in _as_string_list(statement.get("Action", [])):
         if not any(_action_matches(action, pattern) for action in AWS_ACTIONS.values()):
             known = ", ".join(sorted(set(AWS_ACTIONS.values())))
@@ -216,9 +221,21 @@ def denies(statements: Sequence[Mapping[str, Any]], action: str, caller: Caller)
     return any(_statement_matches(statement, action, one) for statement in denials for one in callers)
 
 
+def _find_meant_principals(principal: str) -> list[str]:
+    """Return the principals in a string that may be pasted with quotes or white space, or be the text of a list."""
+    text = principal.strip()
+    if text.startswith("[") and text.endswith("]"):
+        text = text[1:-1]
+    return [meant for part in _BEFORE_ARN.split(text) if (meant := part.strip(_PASTED))]
+
+
 def _statement_matches(statement: Mapping[str, Any], action: str, caller: Caller) -> bool:
     exempts = "NotPrincipal" in statement
-    named = any(_principal_matches(principal, caller, exempts=exempts) for principal in _principals(statement))
+    principals = _principals(statement)
+    if not exempts:  # an older stored policy can have a pasted principal, which must still be denied
+        meant = (found for one in principals for found in _find_meant_principals(one) if found != one)
+        principals = [*principals, *filter(_parse_principal, meant)]
+    named = any(_principal_matches(principal, caller, exempts=exempts) for principal in principals)
     return named is ("Principal" in statement) and _covers(statement, action)
 
 
