@@ -15,7 +15,13 @@ from holdfast.server.config import ConfigError, NodeConfig, cache_bytes
 from holdfast.server.node import Node
 from holdfast.server.process.exits import EXIT_FATAL
 from holdfast.server.process.garbage_collector import GarbageCollector
-from holdfast.server.process.setup import on_hangup, on_termination, process_age_ms, tune_garbage_collector
+from holdfast.server.process.setup import (
+    freeze_imported_objects,
+    on_hangup,
+    on_termination,
+    process_age_ms,
+    tune_garbage_collector,
+)
 from holdfast.server.telemetry.logging import capture_uncaught_exceptions
 
 log = structlog.stdlib.get_logger(__name__)
@@ -33,6 +39,7 @@ async def run(
     `config_file` is passed to Node, and `prepare` to `Node.start`. on_ready: called once the ports are open.
     Raises ConfigError or HoldfastError if the node cannot start.
     """
+    freeze_imported_objects()
     capture_uncaught_exceptions()
     manager, ready, stopping = ServiceManager.from_environment(), asyncio.Event(), asyncio.Event()
 

@@ -66,6 +66,7 @@ def cli(context: click.Context, config: Path | None, *, check_config: bool) -> N
         context.exit(_run(config))
     _load(config, lambda warning: click.echo(f"warning: {warning}", err=True))
     click.echo(f"{config}: good")
+    gc.freeze()  # the collections at exit would scan every imported object
 
 
 @cli.group()
@@ -364,7 +365,7 @@ def _prepare_process(*, inspectable: bool = False) -> None:
 
 def main() -> NoReturn:
     """Run the command. Exit codes: 0 after a requested stop, 1 for a startup or usage error, 70 for a fatal error."""
-    gc.set_threshold(100_000)  # imports create many objects, none of them garbage; a started node sets its own
+    gc.set_threshold(500_000)  # imports create many objects, none of them garbage; a started node sets its own
     standard_output.ensure_buffered()
     from holdfast.server.config import ConfigError
 

@@ -1,6 +1,7 @@
 """An auth method's configuration: one record at one path."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import cached_property
 from typing import Any
 
 import msgspec
@@ -55,7 +56,7 @@ class Settings[T]:
         presentation: Presentation | None = None,
     ) -> None:
         self._vault_default = vault_default
-        self._merges = merges
+        self._is_partial = stays is not None or merges
         self._cached = cached
         self._missing = missing
         self._risks = risks
@@ -71,14 +72,16 @@ class Settings[T]:
         self._stays = stays
         self._presentation = presentation or Presentation()
 
+    @cached_property
+    def _write_fields(self) -> Mapping[str, Field]:
+        return changes(self._fields) if self._is_partial else self._fields
+
     def spec(self) -> PathSpec:
         """Return the configuration's path."""
-        help_, fields = "Replace the auth method's configuration.", self._fields
-        if self._stays is not None or self._merges:
-            help_, fields = (
-                "Create or update the configuration. Omitted parameters keep their values.",
-                changes(fields),
-            )
+        help_ = "Replace the auth method's configuration."
+        if self._is_partial:
+            help_ = "Create or update the configuration. Omitted parameters keep their values."
+        fields = self._write_fields
         operations = {
             Operation.READ: OperationSpec(self._read, "Read the configuration. Secrets are omitted."),
             Operation.UPDATE: OperationSpec(
@@ -96,7 +99,7 @@ class Settings[T]:
             await self._write(ctx, view)
             await ctx.compute(connect, await self.load(view), until)
 
-        return Probe(self.spec().operations[Operation.UPDATE].fields, run)
+        return Probe(self._write_fields, run)
 
     async def find(self, view: StorageView) -> T | None:
         """Return the auth method's stored configuration, or the default."""

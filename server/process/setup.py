@@ -43,6 +43,14 @@ def harden(*, inspectable: bool = False) -> None:
         ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, 0, 0, 0, 0)
 
 
+def freeze_imported_objects() -> None:
+    """Exclude the existing objects from garbage collection. Call this after the imports, before any key is loaded.
+
+    Imports leave almost no garbage, and scanning their objects once would take a tenth of a node's start.
+    """
+    gc.freeze()
+
+
 def tune_garbage_collector() -> None:
     """After startup, exclude existing objects from garbage collection and make collections less frequent."""
     gc.collect()

@@ -23,7 +23,7 @@ def main() -> NoReturn:
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     if os.getppid() != parent:
         sys.exit(1)
-    gc.set_threshold(100_000)  # imports create many objects, none of them garbage
+    gc.set_threshold(500_000)  # imports create many objects, none of them garbage
 
     from holdfast.server.process.event_loop import run_process
     from holdfast.server.workers.worker import run

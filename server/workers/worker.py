@@ -41,7 +41,7 @@ from holdfast.server.config import ConfigError, NodeConfig, cache_bytes, core_se
 from holdfast.server.process.exits import EXIT_ERROR
 from holdfast.server.process.garbage_collector import GarbageCollector
 from holdfast.server.process.memory import lock_memory, share_one_heap
-from holdfast.server.process.setup import harden, tune_garbage_collector
+from holdfast.server.process.setup import freeze_imported_objects, harden, tune_garbage_collector
 from holdfast.server.telemetry.log_lines import LineHandler
 from holdfast.server.telemetry.logging import capture_uncaught_exceptions, configure
 from holdfast.server.telemetry.metrics import Metrics
@@ -78,6 +78,7 @@ async def run(descriptor: int) -> NoReturn:
     def report(found: Inconsistency) -> None:
         link.notify("inconsistent", msgspec.msgpack.encode(found))
 
+    freeze_imported_objects()
     runtime = Runtime(on_fatal=fail_stop(stop_node, report), on_inconsistent=report)
     link = Link(on_closed=partial(os._exit, EXIT_ERROR), on_fatal=runtime.on_fatal)
     loop = asyncio.get_running_loop()

@@ -5,9 +5,10 @@ node starts. The rest of the core uses the record, so mypy checks each name and 
 """
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
-from dataclasses import dataclass, field, fields
 from functools import partial
 from typing import Any, cast
+
+import msgspec
 
 from holdfast.core.plugin.attention import RecordCheck
 from holdfast.core.plugin.diagnostics import Finding
@@ -36,8 +37,7 @@ _Metadata = Mapping[str, str]
 type _UserId = Callable[[_Metadata, StorageView], _Async[str | None]]
 
 
-@dataclass(frozen=True, kw_only=True)
-class PeriodicTask:
+class PeriodicTask(msgspec.Struct, frozen=True, kw_only=True):
     """The members of `periodic.Periodic`."""
 
     step: PeriodicStep
@@ -47,8 +47,7 @@ class PeriodicTask:
     """A function, because a plugin may change its period. The caller must check that it is a number."""
 
 
-@dataclass(frozen=True, kw_only=True)
-class Hooks:
+class Hooks(msgspec.Struct, frozen=True, kw_only=True):
     """What a plugin implements beyond `Engine`. Each field has the name of the plugin's attribute."""
 
     # See the protocols in `contract.py`.
@@ -69,7 +68,7 @@ class Hooks:
     revoke_many: _RevokeMany | None = None
     revokes_in_view: bool = False
     import_lease: Callable[[ImportedLease, StorageView], _Async[Mapping[str, Any]]] | None = None
-    imported_lease_fields: Mapping[str, Field] = field(default_factory=dict)
+    imported_lease_fields: Mapping[str, Field] = msgspec.field(default_factory=dict)
 
     # See `periodic.py`, `usage.py`, `diagnostics.py`, `restrictions.py` and `spellings.py`.
     periodic: PeriodicTask | None = None
@@ -80,7 +79,7 @@ class Hooks:
 
     attention: Sequence[RecordCheck] = ()
     """See `attention.py`."""
-    external_state: ExternalState = field(default_factory=ExternalState)
+    external_state: ExternalState = ExternalState()
     """See `external_state.py`."""
     inventory: Inventory = NO_INVENTORY
     """See `inventory.py`."""
@@ -102,12 +101,14 @@ class Hooks:
 
 NO_HOOKS = Hooks()
 
-_HOOK_NAMES = tuple(hook.name for hook in fields(Hooks))
+_ABSENT: Any = object()
 
 
 def resolve_hooks(engine: Engine) -> Hooks:
-    """Return the hooks that a plugin has now."""
-    declared = {name: getattr(engine, name) for name in _HOOK_NAMES if hasattr(engine, name)}
+    """Return the hooks that a plugin has now. A starting node calls this many times for each plugin."""
+    declared = {
+        name: value for name in Hooks.__struct_fields__ if (value := getattr(engine, name, _ABSENT)) is not _ABSENT
+    }
     if not _are_all(declared.get("attention"), RecordCheck):  # an earlier plugin may use the name for something else
         declared.pop("attention", None)
     if not _are_all(declared.get("merge_rules"), MergeRule):

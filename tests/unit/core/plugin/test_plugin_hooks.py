@@ -1,6 +1,5 @@
 """Optional hooks are found in one place, and the built-in plugins spell them correctly."""
 
-import dataclasses
 import difflib
 import re
 from pathlib import Path
@@ -13,7 +12,7 @@ from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks, resolve_hooks
 from holdfast.server import plugins
 
 ROOT = Path(__file__).parents[4]
-HOOKS = {hook.name for hook in dataclasses.fields(Hooks)} | {"periodic_local", "work_folders", "period_s"}
+HOOKS = {*Hooks.__struct_fields__, "periodic_local", "work_folders", "period_s"}
 BUILT_IN = plugins.load(())
 
 
