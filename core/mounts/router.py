@@ -6,6 +6,7 @@ their storage location is fixed.
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any
 
 import msgspec
@@ -150,8 +151,26 @@ class DeclaredAction:
     read_settings: Action | None = None
 
 
+class _SystemRoutes:
+    """The paths of a system mount. There are dozens of these mounts, so each is compiled when it is first used."""
+
+    def __init__(self, mount: SystemMount) -> None:
+        self.mount = mount
+
+    @cached_property
+    def patterns(self) -> _Patterns:
+        return _compile(self.mount.engine, system=True)
+
+    @cached_property
+    def hooks(self) -> Hooks:
+        return resolve_hooks(self.mount.engine)
+
+    def list_specs(self) -> list[PathSpec]:
+        return [spec for _, spec in self.patterns]
+
+
 class Router:
-    """Matches requests against the engines' compiled paths. Raises ValueError for a malformed declaration.
+    """Matches requests against the engines' compiled paths. Raises ValueError for an engine's malformed declaration.
 
     system: the system mounts, or a function that builds them and may retain the router for later use.
     """
@@ -170,19 +189,14 @@ class Router:
         self._variants: list[Engine] = []
         self._compiled = {id(engine): _compile(engine) for engine in self._engines.values()}
         self._system = {
-            tuple(m.path.removesuffix("/").split("/")): (m, _compile(m.engine, system=True))
-            for m in (system(self) if callable(system) else system)
+            tuple(mount.path.removesuffix("/").split("/")): _SystemRoutes(mount)
+            for mount in (system(self) if callable(system) else system)
         }
-        registered = (*self._engines.values(), *(mount.engine for mount, _ in self._system.values()))
-        self._hooks = {id(engine): resolve_hooks(engine) for engine in registered}
+        self._hooks = {id(engine): resolve_hooks(engine) for engine in self._engines.values()}
         self._system_depths = sorted({len(segments) for segments in self._system}, reverse=True)
         self._read_only = ReadOnlyRoutes(
-            (prefix, spec)
-            for prefix, patterns in (
-                *(("", patterns) for patterns in self._compiled.values()),
-                *((mount.path, patterns) for mount, patterns in self._system.values()),
-            )
-            for _, spec in patterns
+            (spec for patterns in self._compiled.values() for _, spec in patterns),
+            {routes.mount.path: routes.list_specs for routes in self._system.values()},
         )
 
     def route(self, table: MountTable, request: Request, scope: Scope = ROOT) -> Route:
@@ -248,7 +262,7 @@ class Router:
         segments = split(path, operation)
         for depth in self._system_depths:
             if known := self._system.get(segments[:depth]):
-                mount, patterns = known
+                mount, patterns = known.mount, known.patterns
                 spec, fields = _match(patterns, segments[depth:], operation)
                 found = MatchedPath(spec, fields, segments[depth:], _prefix(mount, scope), mount.path, None)
                 return _as_in_vault(found, patterns) if vault_mode else found
@@ -274,7 +288,7 @@ class Router:
         segments = split(path, Operation.LIST)
         for depth in self._system_depths:
             if known := self._system.get(segments[:depth]):
-                return known[0].path
+                return known.mount.path
         return table.lookup(segments)[0]
 
     def _patterns(self, engine: Engine, options: Mapping[str, str]) -> _Patterns:
@@ -311,15 +325,15 @@ class Router:
         """Return the mounts of a namespace whose engines this node has, with their public paths."""
         found = [
             MountedEngine(
-                mount.path,
-                mount.engine,
-                self._hooks[id(mount.engine)],
+                routes.mount.path,
+                routes.mount.engine,
+                routes.hooks,
                 "system",
-                _public(patterns),
-                view_prefix=_prefix(mount, scope),
+                _public(routes.patterns),
+                view_prefix=_prefix(routes.mount, scope),
             )
-            for mount, patterns in self._system.values()
-            if (callable(mount.view_prefix) or scope.is_root) and _public(patterns)
+            for routes in self._system.values()
+            if (callable(routes.mount.view_prefix) or scope.is_root) and _public(routes.patterns)
         ]
         for path, stored in table.mounts.items():
             if (engine := self._engines.get((stored.kind, stored.type))) is not None:

@@ -80,7 +80,7 @@ def test_every_system_mount_with_a_handler_has_a_sample() -> None:
         router = world.leader.running_node().requests.core._router
         mounts = {
             mount.path
-            for mount, patterns in router._system.values()
+            for mount, patterns in ((one.mount, one.patterns) for one in router._system.values())
             if any(operation.action is None for _, spec in patterns for operation in spec.operations.values())
         }
         steps = [step for area in AREAS.values() for step in area.script if step.path.startswith(tuple(mounts))]

@@ -247,7 +247,7 @@ def test_a_token_authorizes_only_the_recovery_routes_and_reads_no_secret() -> No
         core, accepting, denied = london.cluster.running_node().requests.core, {}, 0
         mounts = core._router.mounted(await mount_table(core._committer.transaction(), ROOT), ROOT)
         specs = [(mount.path, spec) for mount in mounts if mount.kind != "system" for spec in mount.specs]
-        specs += [(mount.path, spec) for mount, _ in core._router._system.values() for spec in mount.engine.paths()]
+        specs += [(one.mount.path, spec) for one in core._router._system.values() for spec in one.mount.engine.paths()]
         for prefix, spec in specs:
             path = (prefix + re.sub(r"{[^}]*}", "x", spec.pattern)).rstrip("/")
             for operation, declared in spec.operations.items():

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from holdfast.core.mounts.paths import Pattern, split
-from holdfast.core.mounts.router import Router
+from holdfast.core.mounts.router import Router, SystemMount
 from holdfast.core.mounts.table import Mount, MountTable
 from holdfast.core.plugin import HandlerContext, Json, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.request import PATH_BYTES_MAX, Request
@@ -142,6 +142,26 @@ def test_siblings_share_route_unless_another_pattern_matches_one() -> None:
     assert not same_beside("p/data/c"), "data/one is another path"
     assert not same_beside("p/data/own/y"), "data/own/x is another path"
     assert not same_beside("p/a/b/c"), "the name is captured by itself"
+
+
+def test_system_mount_is_compiled_once_when_a_request_names_it() -> None:
+    compiled = []
+
+    class Checker:
+        type = "checker"
+
+        def paths(self) -> list[PathSpec]:
+            compiled.append(self)
+            reads, writes = OperationSpec(handler, "", reads=True), OperationSpec(handler, "")
+            return [PathSpec("", {Operation.UPDATE: reads}), PathSpec("set", {Operation.UPDATE: writes})]
+
+    first, second = Checker(), Checker()
+    router = Router({}, [SystemMount("sys/first/", first, "a"), SystemMount("sys/second/", second, "b")])
+    assert compiled == []
+    for path, may_read in (("team/sys/first", True), ("sys/first/set", False), ("sys/first", True), ("sys/x", False)):
+        assert router.may_read(Request(operation=Operation.UPDATE, path=path)) is may_read
+    router.route(MountTable({}), Request(operation=Operation.UPDATE, path="sys/first/set"))
+    assert compiled == [first]
 
 
 def test_unrouted_path_is_rejected() -> None:
