@@ -30,17 +30,23 @@ def match(entity: Entity, wanted: str) -> str:
 
 def stems_of(entity: Entity) -> set[str]:
     """Return what the names of similar entities and accounts are compared with."""
-    return {stem(name) for _, name in _list_names(entity, _Owner.UNKNOWN)} - {""}
+    return {one for _, one in _list_stems(entity)} - {""}
 
 
 def resemble(entity: Entity, stems: set[str]) -> str:
     """Return which kind of an entity's names has one of these stems, or "" if none has."""
-    return next((kind for kind, name in _list_names(entity, _Owner.UNKNOWN) if stem(name) in stems), "")
+    return next((kind for kind, one in _list_stems(entity) if one in stems), "")
 
 
 def stem(name: str) -> str:
     """Return a name in lower case, without the domain of an email address."""
     return name.partition("@")[0].strip().casefold()
+
+
+def _list_stems(entity: Entity) -> Iterator[tuple[str, str]]:
+    """A provider's ID counts as a stem, because a renamed account gets a second entity. No name's stem has an "@"."""
+    yield from ((kind, stem(name)) for kind, name in _list_names(entity, _Owner.UNKNOWN))
+    yield from (("alias", f"@{alias.provider_account.id}") for alias in entity.aliases if alias.provider_account)
 
 
 def _list_names(entity: Entity, trusted: _Owner) -> Iterator[tuple[str, str]]:

@@ -215,6 +215,19 @@ async def test_removal_follows_a_renamed_entry_until_the_person_is_restored(rig:
     await rig.log_in("lovelace")
 
 
+@pytest.mark.parametrize("removes_first", [True, False])
+async def test_removal_points_out_the_other_entity_of_a_renamed_entry(rig: Rig, removes_first: bool) -> None:
+    await rig.start()
+    await rig.log_in("colleague")
+    first = await rig.entity_id()
+    rig.manager.modify_dn(rig.dn("ada"), "uid=lovelace")
+    second = (await rig.log_in("lovelace"))["entity_id"]
+    removed, other = (first, second) if removes_first else (second, first)
+    await rig.node.ask("update", "sys/person-removal/start", {"person": removed})
+    preview = await rig.node.ask("update", "sys/person-removal/preview", {"person": removed})
+    assert [one["id"] for one in preview["similar_entities"]] == [other]
+
+
 @pytest.mark.parametrize(("before", "after"), [({}, _WITHOUT_IDS), (_WITHOUT_IDS, {})], ids=["hidden", "revealed"])
 async def test_removal_outlasts_a_change_of_the_bind_user(rig: Rig, before: Any, after: Any) -> None:
     await rig.start(**before)
