@@ -61,7 +61,8 @@ async def describe_status(
     """Return how far a removal has come.
 
     other_clusters: the description of each, by its ID.
-    top: the namespace that is searched for similar names, with its descendants.
+    top: the namespace that is searched for similar names, with its descendants. The caller may have no rights outside
+    it, so the paths that someone else kept there are left out.
     """
     progress = await records.load_progress(txn, removal)
     unconfirmed = [name for id_, name in other_clusters.items() if not await records.is_confirmed(txn, removal, id_)]
@@ -91,7 +92,7 @@ async def describe_status(
         "pending_leases": pending,
         "unconfirmed_clusters": sorted(unconfirmed),
         "remaining": left,
-        "kept": list(removal.kept),
+        "kept": [one for one in removal.kept if "/" not in one or one.startswith(top.path)],
         "not_recalled": await _find_remnants(txn, removal, now),
     }
 

@@ -160,3 +160,16 @@ async def test_similar_name_in_a_parent_namespace_remains_for_callers_who_may_se
     for token in (without_sudo, (await company.hire("boss", namespace="team"))["client_token"]):
         assert (await company.status(inner, token=token, namespace="team"))["remaining"] == []
     assert (await company.remove(inner, {"keep": [outer]}, namespace="team"))["state"] == "complete"
+
+
+async def test_status_hides_the_paths_that_were_kept_outside_the_callers_namespaces() -> None:
+    company = await Company.create()
+    for namespace in ("team", "other"):
+        await company.node.ask("update", f"sys/namespaces/{namespace}")
+        await company.set_up_logins(namespace=namespace)
+    quinn = (await company.hire("quinn", namespace="team"))["entity_id"]
+    boss = (await company.hire("boss", namespace="team"))["client_token"]
+    own, foreign = "team/auth/userpass/users/quinn@example.com", "other/auth/userpass/users/quinn@example.org"
+    status = await company.remove(quinn, {"keep": [own, foreign, "batch-tokens"]}, namespace="team")
+    assert status["kept"] == [own, foreign, "batch-tokens"]
+    assert (await company.status(quinn, token=boss, namespace="team"))["kept"] == [own, "batch-tokens"]
