@@ -52,7 +52,13 @@ async def _needs_placeholder(area: Area, login: RemovedLogin) -> bool:
         return False  # the rollback deletes that account, or replaces it with a later one
     directory = Directory(txn.view(identity_prefix(area.scope)), site)
     owner = await directory.entity_of_alias(login.mount_accessor, login.name)
-    return owner is None or not owner.removed
+    return owner is None or not (owner.removed or _is_newcomer(owner, login))
+
+
+def _is_newcomer(owner: Entity, login: RemovedLogin) -> bool:
+    """Return whether another account of the provider has logged in under a removed name, which the removal allowed."""
+    accounts = (alias.provider_account for alias in owner.aliases if alias.mount_accessor == login.mount_accessor)
+    return any(account.is_other_than(login.provider_account) for account in accounts if account)
 
 
 def _build_placeholder(area: Area, person: RemovedPerson, login: RemovedLogin) -> Entity:
