@@ -308,8 +308,8 @@ async def test_blank_token_does_not_mean_the_calling_token() -> None:
         await node.ask("update", "auth/token/lookup", {"token": " "})
 
 
-@pytest.mark.parametrize(("salt", "error"), [(None, NotFound), (b"damaged", Inconsistent)])
-async def test_search_passes_an_unusable_token_store(salt: bytes | None, error: type[Exception]) -> None:
+@pytest.mark.parametrize("salt", [None, b"damaged"])
+async def test_search_passes_an_unusable_token_store(salt: bytes | None) -> None:
     """A secondary has no salt for a namespace that it has just received."""
     node = await create_node()
     credential = await issue(node, "service", "teams/")
@@ -319,8 +319,12 @@ async def test_search_passes_an_unusable_token_store(salt: bytes | None, error: 
     await node.consensus.propose(txn.batch(), timeout_s=1)
     await node.ask("update", "auth/token/revoke-accessor", {"accessor": credential.accessor})
     assert not await credential.works()
-    with pytest.raises(error):
-        await node.ask("update", "auth/token/revoke-accessor", {"accessor": "unknown"})
+    revoking = node.respond("update", "auth/token/revoke-accessor", {"accessor": "unknown"})
+    if salt is None:
+        assert (await revoking).warnings[0].startswith("nothing was revoked")
+    else:
+        with pytest.raises(Inconsistent):
+            await revoking
 
 
 async def test_every_route_that_names_a_credential_resolves_it() -> None:
