@@ -22,6 +22,8 @@ def database() -> Iterator[Postgres]:
 
 
 def run_history(database: Postgres, method: Method, seed: int, steps: int) -> Counter[str]:
+    for name in database.users():  # every simulated world draws the same random names
+        database.sql(f'DROP ROLE "{name}"')
     counts = Counter[str]()
 
     async def test(deployment: Deployment) -> None:
