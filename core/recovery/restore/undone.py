@@ -108,9 +108,7 @@ class UndoneChange(msgspec.Struct, frozen=True, kw_only=True):
     async def is_open(self, txn: Transaction) -> bool:
         """Return False once the change is known to have been repeated. Another write to the object proves nothing."""
         if self.was_disabled:
-            view, entity_id = self._locate_entity(txn)
-            is_known = self.restored != ABSENT or await deleted_entities.load(view, entity_id) is not None
-            return is_known and not await self.is_shut_out(txn)
+            return not await self.is_shut_out(txn)
         current = await self.read_digest(txn)
         if self.effect is Effect.REMOVED:
             return current == ABSENT and not await self._has_successor(txn)
@@ -123,6 +121,11 @@ class UndoneChange(msgspec.Struct, frozen=True, kw_only=True):
         if (entity := await Directory(view).moved(entity_id)) is not None:
             return entity.disabled or entity.removed
         return await removed_people.load(view, entity_id) is not None
+
+    async def has_person(self, txn: Transaction) -> bool:
+        """Return whether `person remove` would find the entity's ID. It also finds a deleted one."""
+        view, entity_id = self._locate_entity(txn)
+        return (await Directory(view).moved(entity_id) or await deleted_entities.load(view, entity_id)) is not None
 
     def _locate_entity(self, txn: Transaction) -> tuple[StorageView, str]:
         """Return an entity's identity store, and its ID. The record is the entity's, or its removal's."""

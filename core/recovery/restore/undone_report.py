@@ -27,6 +27,10 @@ _DETAILS_BY_KIND = {
     ("user", Effect.REWOUND): "it has the snapshot's password and settings again",
     ("records", Effect.REWOUND): "settings or records without a path of their own are as in the snapshot",
 }
+_UNKNOWN_PERSON = (
+    "a removed person is back if their account exists, and the snapshot has no entity to remove: delete or disable the"
+    " account, or give a new entity its alias and run `holdfast person remove`"
+)
 
 
 async def load_open_change(txn: Transaction, change_id: str) -> UndoneChange | None:
@@ -57,6 +61,7 @@ class UndoneReport:
         """Return an entry of the response, or None if the caller may not learn of the object."""
         if not await self._shows(change):
             return None
+        is_unknown = change.was_disabled and not await change.has_person(self._txn)
         return {
             "id": change_id,
             "path": change.path,
@@ -65,7 +70,7 @@ class UndoneReport:
             "effect": change.effect.value,
             "affects_access": change.affects_access or change.is_whole_removal,
             "removed_with": change.path if change.is_whole_removal else "",
-            "detail": _describe_effect(change),
+            "detail": _UNKNOWN_PERSON if is_unknown else _describe_effect(change),
         }
 
     async def _shows(self, change: UndoneChange) -> bool:

@@ -165,6 +165,21 @@ def test_undone_removal_of_a_person_is_not_closed_by_deleting_their_entity(delet
     run(test)
 
 
+def test_undone_removal_is_reported_if_the_first_login_followed_the_snapshot() -> None:
+    async def test(site: Site) -> None:
+        await populate(site)
+        snapshot = await save(site)
+        await site.cluster.request("update", "auth/people/login/bob", {"password": "old-password"}, token="")
+        await site.write("sys/person-removal/start", person="bob")
+        await restore(site, snapshot)
+        (revived,) = [one for one in (await read_changes(site))[0] if one["effect"] == "revived"]
+        assert "bob" in revived["name"]
+        assert "a removed person is back if their account exists" in revived["detail"]
+        assert await reported(site) == [REPAIR]
+
+    run(test)
+
+
 def test_deleted_subscription_and_rotated_signing_secret_are_listed() -> None:
     async def test(site: Site) -> None:
         await site.write("sys/notifications/config", allowed_hosts=["hooks.example.test"])
