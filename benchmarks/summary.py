@@ -133,7 +133,7 @@ def format_page(file: Path) -> str:
     paragraphs = [
         results_page.list_warnings(text),
         TITLE,
-        format_opening(headline),
+        _format_opening(headline),
         "## How fast",
         _MIX_EXPLAINED,
         _tabulate(
@@ -174,11 +174,11 @@ def format_page(file: Path) -> str:
     return "\n\n".join(filter(None, paragraphs)) + "\n"
 
 
-def format_opening(headline: Section) -> str:
-    """Return the sentences that open the page and the README's section on performance."""
+def _format_opening(headline: Section) -> str:
+    """Return the sentences that open the page."""
     own, vault = (headline.find_row(workload=_MIX, server=server) for server in _SERVERS)
     own_writes, vault_writes = (headline.find_row(workload=_WRITES, server=server) for server in _SERVERS)
-    saturated, light, writes = (_find_ratios(headline, name) for name in (_MIX, _LIGHT_MIX, _WRITES))
+    saturated, light, writes = (find_ratios(headline, name) for name in (_MIX, _LIGHT_MIX, _WRITES))
     version = re.search(r"with vault (\d+\.\d+)", headline.text)
     if not all((own, vault, own_writes, vault_writes, saturated, light, writes)) or version is None:
         return "The headline figures beside Vault have not been measured."
@@ -197,7 +197,7 @@ def _require_figures(headline: Section, headline_targets: Sequence[targets.Targe
     """Raise MeasurementsError if a workload has a verdict or a ratio, but lacks the figures that the page shows."""
     for target in headline_targets:
         verdict = headline.find_row(measure=target.name).get("")
-        has_ratio = bool(_find_ratios(headline, target.workload))
+        has_ratio = bool(find_ratios(headline, target.workload))
         if has_ratio and verdict is None:
             raise MeasurementsError(f'"{headline.title}" has no verdict on "{target.name}"')
         if verdict not in (targets.MET, targets.MISSED):
@@ -238,7 +238,7 @@ def _describe_memory(headline: Section) -> list[str]:
 
 def _judge(headline: Section, workload: str, all_targets: Sequence[targets.Target]) -> list[str]:
     """Return a workload's ratio of CPU time, and its targets with their verdicts."""
-    ratios = _find_ratios(headline, workload)
+    ratios = find_ratios(headline, workload)
     verdicts = []
     for target in all_targets:
         if target.workload == workload:
@@ -254,7 +254,7 @@ def _describe_limit(target: targets.Target) -> str:
     return f"p95 {target.at_most:g} ms" if target.at_least is None else f"{target.at_least:,g} a second"
 
 
-def _find_ratios(headline: Section, workload: str) -> list[str]:
+def find_ratios(headline: Section, workload: str) -> list[str]:
     """Return the median, lowest and highest ratio to Vault's CPU time, or nothing."""
     cell = _find_pair(headline, workload).get(report.RATIO, "-")
     if cell == "-":
@@ -274,7 +274,7 @@ def _format_total_ratio(pair: Row) -> str:
     return cell if cell == "-" else f"{_parse_number(cell):.2f}"
 
 
-def list_vault_wins(section: Section) -> list[tuple[str, str]]:
+def _list_vault_wins(section: Section) -> list[tuple[str, str]]:
     """Return each workload that Vault wins, with the figures. This includes wins that only background work causes."""
     wins = section.vault_wins
     for pair in section.rows():
@@ -290,7 +290,7 @@ def list_vault_wins(section: Section) -> list[tuple[str, str]]:
 def _describe_vault_wins(section: Section) -> Iterator[list[str]]:
     """Yield the name and figures of each win, with its target if Holdfast also missed one."""
     missed = {row["measure"]: row.get("target", "") for row in section.rows() if _is_missed(row)}
-    for name, figures in list_vault_wins(section):
+    for name, figures in _list_vault_wins(section):
         yield [name, f"{figures} (target: {missed[name]}, **missed**)" if name in missed else figures]
 
 

@@ -31,7 +31,7 @@ def write_pages(root: Path) -> None:
     measurements = results_page.format_file(_format_section(section, result) for section, result in results.items())
     (root / MEASUREMENTS).write_text(measurements, encoding="utf-8")
     (root / RESULTS).write_text(summary.format_page(root / MEASUREMENTS), encoding="utf-8")
-    _replace_marked(root / README, readme.MARKED, readme.format_performance(results_page.parse(measurements)))
+    _replace_marked(root / README, readme.MARKED, readme.format_performance(results_page.parse(measurements)[0]))
 
 
 def _format_section(section: Section, result: Saved | None) -> str:

@@ -110,7 +110,7 @@ def test_command_that_exceeds_its_time_is_stopped(tmp_path: Path) -> None:
     assert measure("stalls --help", tmp_path, limit_s=0) == Outcome(None, "it did not end within 0 minutes")
 
 
-def test_readme_names_each_load_and_follows_the_run(checkout: Path) -> None:
+def test_readme_shows_the_common_loads_and_the_worst_workload(checkout: Path) -> None:
     def slow_down(series: Series) -> Series:
         if (series.workload, series.server) != ("pki-ocsp", "holdfast"):
             return series
@@ -118,17 +118,17 @@ def test_readme_names_each_load_and_follows_the_run(checkout: Path) -> None:
 
     publish("main")
     readme = (checkout / pages.README).read_text()
-    assert "0.50 of Vault's CPU time per request when saturated, and 0.50 with that mix at 100 requests" in readme
-    assert "- Vault" not in readme
+    assert "| the fleet mix, saturated | 0.50 |\n| the fleet mix at 100 requests a second | 0.50 |" in readme
+    assert "OCSP" not in readme
     result = invent_result(HEADLINE.command)
     assert result.comparison is not None
     slower = replace(result.comparison, series=list(map(slow_down, result.comparison.series)))
     saved.write(checkout / saved.DIRECTORY, HEADLINE, replace(result, comparison=slower))
     publish("--pages-only")
-    assert "- Vault used less CPU time for: an OCSP response" in (checkout / pages.README).read_text()
+    assert "| an OCSP response for one of 50 certificates | 1.50 |" in (checkout / pages.README).read_text()
 
 
-def test_losses_in_a_table_reach_the_summary_and_the_readme(checkout: Path) -> None:
+def test_losses_in_a_table_reach_the_summary(checkout: Path) -> None:
     table = {
         "holdfast": [Row("a login", "less than Vault", "6 ms", cost=6, cost_ratio_max=1), Row("capacity", "", "9")],
         "vault 1.21.4": [Row("a login", "less than Vault", "5 ms", cost=5, cost_ratio_max=1)],
@@ -139,7 +139,6 @@ def test_losses_in_a_table_reach_the_summary_and_the_readme(checkout: Path) -> N
     page = (checkout / pages.RESULTS).read_text()
     assert "| a login | Vault's 5 ms against Holdfast's 6 ms (target: less than Vault, **missed**) |" in page
     assert page.count("| a login |") == 1
-    assert "such as latency, for: a login." in (checkout / pages.README).read_text()
 
 
 def test_missed_target_in_which_holdfast_beats_vault_is_listed_with_both_figures(checkout: Path) -> None:
@@ -151,17 +150,6 @@ def test_missed_target_in_which_holdfast_beats_vault_is_listed_with_both_figures
     saved.write(checkout / saved.DIRECTORY, section, replace(invent_result(section.command), figures=table))
     publish("--pages-only")
     assert "| a login | half of Vault's | 4 ms; Vault: 5 ms | [Isolation]" in (checkout / pages.RESULTS).read_text()
-
-
-def test_readme_lists_a_row_of_cpu_time_with_the_other_losses_of_cpu_time(checkout: Path) -> None:
-    table = {
-        "holdfast": [Row("CPU time of a login", "", "6 ms", cost=6)],
-        "vault": [Row("CPU time of a login", "", "5 ms", cost=5)],
-    }
-    section = BY_NAME["isolation"]
-    saved.write(checkout / saved.DIRECTORY, section, replace(invent_result(section.command), figures=table))
-    publish("--pages-only")
-    assert "- Vault used less CPU time for: a login." in (checkout / pages.README).read_text()
 
 
 @pytest.mark.parametrize(("vault_p95_ms", "vault_failed", "vault_wins"), [(9, 0, True), (20, 0, False), (9, 1, False)])
