@@ -15,10 +15,11 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from support.manual.administrator import DISPLAY_NAME, log_in
 from support.manual.page_shell import PageShell
-from support.manual.pages import read_page
+from support.manual.pages import find_policy, read_page
 from support.manual.values import KEY, PASSWORD
 from support.processes.running import Running, configured, own_cluster, reset_cluster
 from support.pytest_plugins.prerequisites import ROOT
+from support.servers.vault_server import vault_command, vault_server
 
 from holdfast.client import Client, errors
 
@@ -78,6 +79,27 @@ def test_token_is_shown_listed_and_logged_out(shell: PageShell, running: Running
     assert not (shell.home / ".holdfast-token").exists()
     with pytest.raises((errors.NotFound, errors.PermissionDenied)):
         root.logical.write("auth/token/lookup", {"token": token})
+
+
+def test_commands_that_show_safer_defaults_fail_and_the_others_succeed(shell: PageShell) -> None:
+    script = read_blocks("getting-started/safer-than-vault.md")
+    script, count = re.subn(r"(?m)^(.+?) +# fails$", r"if \1; then exit 9; fi 2>&1", script)
+    assert count == 5
+    errors_shown = re.findall(r"(?m)^Error: .*", shell.run(script))
+    causes = ("permission denied", "permission denied", "token", "secret_id_bound_cidrs", "-role")
+    assert [cause for cause, shown in zip(causes, errors_shown, strict=True) if cause not in shown] == []
+
+
+@pytest.mark.exhaustive
+def test_vault_accepts_every_command_that_shows_a_safer_default(tmp_path: Path) -> None:
+    script = read_blocks(
+        "getting-started/safer-than-vault.md", {"holdfast ": f"{vault_command()} ", "HOLDFAST": "VAULT"}
+    )
+    with vault_server() as vault:
+        vault.client.sys.create_or_update_policy("admin", find_policy("recipes/create-an-administrator", "admin"))
+        token = vault.client.auth.token.create(policies=["admin"])["auth"]["client_token"]
+        shell = PageShell(tmp_path, vault.address, {**vault.environment, "VAULT_TOKEN": token, "HOME": str(tmp_path)})
+        assert shell.run(script).count("s3cr3t") == 3
 
 
 @pytest.mark.exhaustive
