@@ -209,6 +209,8 @@ class AwsMethod:
         """Re-evaluate a login: check its recorded identity and role tag against the current role."""
         try:
             role = await _load_recorded_role(view, metadata)
+            if role.auth_type == "iam":
+                _check_principal(role, metadata["client_arn"], metadata["client_user_id"])
             if "instance_id" in metadata:
                 role = await role_tags.apply_role_tag(view, role, metadata["instance_id"], metadata.get(_TAG, ""))
         except LoginRejected:
@@ -224,6 +226,7 @@ class AwsMethod:
         is_checked = "instance_id" not in metadata
         try:
             role = await _load_recorded_role(view, metadata)
+            has_principal = role.auth_type != "iam" or await _recheck_principal(ctx, view, role, metadata)
             if role.auth_type != "iam":
                 await instances.extend(view, metadata["instance_id"], ctx.now, role.params.token_max_ttl)
             tag = metadata.get(_TAG, "")
@@ -240,7 +243,7 @@ class AwsMethod:
         except LoginRejected:
             return None
         login = role.params.login("", metadata=metadata)
-        return login if is_checked else mark_unchecked(login, ctx.now)
+        return login if is_checked and has_principal else mark_unchecked(login, ctx.now)
 
     @property
     def inventory(self) -> Inventory:
@@ -276,16 +279,30 @@ class AwsMethod:
         return bool(cursor)
 
 
+async def _recheck_principal(ctx: HandlerContext, view: StorageView, role: Role, metadata: Mapping[str, str]) -> bool:
+    """Raise LoginRejected unless a role accepts a login's principal. Return False if IAM was needed and unreachable.
+
+    An imported login has recorded no path of its IAM role, and neither has one whose role needed none at the time.
+    """
+    arn, user_id = metadata["client_arn"], metadata["client_user_id"]
+    who = principals.parse(arn)
+    may_lack_path = who.kind == "role" and arn == who.canonical and user_id not in role.bound_ids
+    is_known = not (may_lack_path and principals.needs_path(who, role.bound_iam_principal_arn))
+    if not is_known:
+        with Fallback(f"role/{metadata['role']}", "renewals do not look up the paths of IAM roles").if_unreachable():
+            arn, is_known = await find_role_arn(ctx, view, who, user_id), True
+    _check_principal(role, arn, user_id)
+    return is_known
+
+
 async def _load_recorded_role(view: StorageView, metadata: Mapping[str, str]) -> Role:
-    """Return a login's role. Raises LoginRejected unless it still accepts the identity that the login recorded."""
+    """Return a login's role. Raises LoginRejected unless it accepts the recorded identity, apart from its ARN."""
     role = await _ROLES.load(view, metadata.get("role", ""))
     if role is None or role.auth_type != metadata.get("auth_type"):
         raise LoginRejected("the role was deleted or replaced")
     insecure.enforce(role.risks())
-    if role.auth_type == "iam":
-        _check_principal(role, metadata["client_arn"], metadata["client_user_id"])
-        if role.inferred_entity_type and metadata.get("region") != role.inferred_aws_region:
-            raise LoginRejected("the login did not identify an instance in the role's region")
+    if role.auth_type == "iam" and role.inferred_entity_type and metadata.get("region") != role.inferred_aws_region:
+        raise LoginRejected("the login did not identify an instance in the role's region")
     _check_bound(role, metadata, ("bound_account_id", "bound_region", "bound_ec2_instance_id"))
     if IMPORTED not in metadata:  # Vault does not record the AMI
         _check_bound(role, metadata, ("bound_ami_id",))
