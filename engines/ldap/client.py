@@ -7,6 +7,7 @@ Errors include only the LDAP result name, because the server's message may quote
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
@@ -38,6 +39,14 @@ _REPLACED = (
     " which was exported and imported again, delete it in the directory. Otherwise revoke the lease with -force"
 )
 
+_CREATION_ATTRIBUTES = ("createTimestamp", "whenCreated")
+"""When an entry was created: the standard attribute (RFC 4512), and Active Directory's."""
+
+_NEWER = (
+    "the entry at the account's DN is newer than the lease, so it may belong to someone else and was kept. If it is the"
+    " account, delete it in the directory. Otherwise revoke the lease with -force"
+)
+
 _COMPONENT = re.compile(r"(?:\\.|[^,\\])+")
 _PAIR = re.compile(r"(?:\\.|[^+\\])+")
 _ESCAPED = re.compile(r"\\(?=\W)")
@@ -60,7 +69,12 @@ class LdapClient:
         return {dn: id_filter for dn, id_filter in filters.items() if id_filter}
 
     def undo(
-        self, config: Config, steps: Sequence[Step], until: Deadline, id_filters: Mapping[str, str] | None = None
+        self,
+        config: Config,
+        steps: Sequence[Step],
+        until: Deadline,
+        id_filters: Mapping[str, str] | None = None,
+        created_by: Mapping[str, float] | None = None,
     ) -> list[Step]:
         """Apply the LDIF operations of a revocation, and return those whose entry was not found.
 
@@ -68,11 +82,15 @@ class LdapClient:
         ones, which may be those that end the account's access.
         id_filters: the result of `run`. An operation follows such an entry if it was moved or renamed, and fails if
             only another entry is found at its DN.
+        created_by: for normalized DNs without an ID, a Unix time. An operation fails if its entry was created later.
         """
         missed: list[Step] = []
 
         def undo(step: Step) -> None:
             id_filter = (id_filters or {}).get(normalize_dn(step.dn))
+            latest = (created_by or {}).get(normalize_dn(step.dn))
+            if latest is not None and _is_created_after(connection, step.dn, latest):
+                raise FailedPrecondition(_NEWER, details=EXPLAINED)
             moved = ""
             if id_filter and (present := _read_id(connection, step.dn)) != id_filter:
                 moved = _find_in_domain(connection, config, step.dn, id_filter, until)
@@ -207,6 +225,20 @@ def _read_id(connection: Any, dn: str) -> str:
                     escaped = "".join(f"\\{byte:02x}" for byte in values[0])
                     return f"({name}={escaped})"
     return ""
+
+
+def _is_created_after(connection: Any, dn: str, time: float) -> bool:
+    """Return whether an entry was created after a Unix time. False if the directory does not say when, in UTC."""
+    with suppress(HoldfastError, NothingDone), _translate_errors():
+        connection.search(dn, "(objectClass=*)", "BASE", dereference_aliases="NEVER", attributes=_CREATION_ATTRIBUTES)
+        latest = f"{datetime.fromtimestamp(time, UTC):%Y%m%d%H%M%S}".encode()
+        return any(
+            value.endswith(b"Z") and value[: len(latest)] > latest
+            for entry in connection.response or ()
+            for name in _CREATION_ATTRIBUTES
+            for value in entry.get("raw_attributes", {}).get(name) or ()
+        )
+    return False
 
 
 def _find_in_domain(

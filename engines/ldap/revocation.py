@@ -24,6 +24,9 @@ from holdfast.proto.errors import FailedPrecondition
 REPLICATED_AFTER_S = 600
 """The age in seconds after which every server of a directory is assumed to have an entry."""
 
+_CLOCK_DIFFERENCE_S = 3600
+"""How much later than its lease an account may seem to be created, by the directory's clock."""
+
 ID_FILTERS = "id_filters"
 """The key in a lease's private data for the result of `LdapClient.run`. It is None until the entries exist.
 
@@ -55,7 +58,8 @@ class AccountRevoker:
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Revoke a lease. If a replica may not have its new account yet, an obligation repeats that."""
         config = await config_for_revocation(context, view)
-        missed, may_be_renamed = await self._threads.undo(self._delete, config, context.private)
+        created_by = _latest_creations(context.private, context.issued.timestamp())
+        missed, may_be_renamed = await self._threads.undo(self._delete, config, context.private, created_by)
         if may_be_renamed:
             description = f"the accounts of {context.path} that their revocation did not find, if they were renamed"
             await left_in_place.note_in_mount(view, description)
@@ -82,11 +86,15 @@ class AccountRevoker:
             removal.left_in_place = f"{removal.obligation.description}, if another server of the directory has it"
             return
         until = Deadline(SIDE_EFFECT_S / 2)
-        removal.was_found = not (await self._threads(self._delete, config, removal.obligation.target, until)).absent
+        private = removal.obligation.target
+        created_by = _latest_creations(private, removal.obligation.search_until - REPLICATED_AFTER_S)
+        removal.was_found = not (await self._threads(self._delete, config, private, created_by, until)).absent
 
-    def _delete(self, config: Config, private: Mapping[str, Any], until: Deadline) -> _Deletion:
+    def _delete(
+        self, config: Config, private: Mapping[str, Any], created_by: Mapping[str, float], until: Deadline
+    ) -> _Deletion:
         id_filters = private.get(ID_FILTERS) or {}
-        missed = self._directory.undo(config, _steps(private), until, id_filters)
+        missed = self._directory.undo(config, _steps(private), until, id_filters, created_by)
         if not missed:
             return _Deletion(absent=[], may_be_renamed=False)
         if self._has_missed_account(config, private, missed, until):
@@ -123,6 +131,15 @@ class AccountRevoker:
         deletes_another = any(normalize_dn(dn) not in created for dn in missed_deletions)
         names_none = created.keys().isdisjoint(normalize_dn(step.dn) for step in _steps(private))
         return (deletes_another or names_none) and self._directory.has_entry(config, list(created.values()), until)
+
+
+def _latest_creations(private: Mapping[str, Any], issued: float) -> dict[str, float]:
+    """Return `LdapClient.undo`'s created_by for a lease that was issued at a Unix time."""
+    id_filters = private.get(ID_FILTERS, {})
+    if id_filters is None:  # an interrupted creation, which is undone at once
+        return {}
+    dns = private.get("created", [step.dn for step in _steps(private) if step.how == "delete"])
+    return {dn: issued + _CLOCK_DIFFERENCE_S for dn in map(normalize_dn, dns) if dn not in id_filters}
 
 
 def _without_descendants(dns: Sequence[str], ancestors: Sequence[str]) -> list[str]:

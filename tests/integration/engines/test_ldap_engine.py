@@ -2,7 +2,9 @@
 
 import dataclasses
 import secrets
+import time
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -613,6 +615,29 @@ async def test_entry_that_has_replaced_a_deleted_account_stays(directory: Slapd)
     delete_entry(directory, dn)
     await revoke_all(rig)
     assert not await listed_objects(rig, "left_in_place")
+
+
+@pytest.mark.parametrize("known", [("steps",), ("steps", "created")])
+@pytest.mark.parametrize("is_replaced", [True, False])
+async def test_lease_without_an_id_keeps_an_entry_that_is_newer(
+    directory: Slapd, known: tuple[str, ...], is_replaced: bool
+) -> None:
+    revoke = revocation.AccountRevoker.revoke
+    issued = datetime.fromtimestamp(time.time() - (7200 if is_replaced else 0), UTC)
+
+    async def revoke_without_id(revoker: Any, context: Any, view: Any) -> None:
+        private = {key: context.private[key] for key in known}
+        await revoke(revoker, dataclasses.replace(context, private=private, issued=issued), view)
+
+    rig = await started(directory, web={"creation_ldif": CREATION, "deletion_ldif": DELETION})
+    [dn] = (await rig.ask("read", "ldap/creds/web"))["distinguished_names"]
+    with mock.patch.object(revocation.AccountRevoker, "revoke", revoke_without_id):
+        if is_replaced:
+            with pytest.raises(FailedPrecondition, match="newer than the lease"):
+                await revoke_all(rig)
+            delete_entry(directory, dn)
+        await revoke_all(rig)
+    assert dn not in people(directory)
 
 
 async def test_unrelated_entry_with_the_name_of_a_deleted_account_stays(directory: Slapd) -> None:

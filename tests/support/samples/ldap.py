@@ -36,7 +36,7 @@ class FakeDirectory(LdapClient):
             (self.entries.discard if step.how == "delete" else self.entries.add)(step.dn)
         return {}
 
-    def undo(self, config: Config, steps: Sequence[Step], until: Deadline, id_filters: object = None) -> list[Step]:
+    def undo(self, config: Config, steps: Sequence[Step], until: Deadline, *_identities: object) -> list[Step]:
         self.run(config, steps, until)
         return []
 
