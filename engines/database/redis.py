@@ -29,8 +29,6 @@ from holdfast.engines.database.tls import load_client_certificate
 from holdfast.engines.database.users import NewUser
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable, Unreachable
 
-_DEFAULT_RULES = ("~*", "+@read")
-
 _FAILURES = (redis.RedisError, OSError, ValueError)
 """ValueError is raised for a malformed host name or response."""
 
@@ -180,8 +178,10 @@ def _tls_context(server: _Server, config: Config) -> ssl.SSLContext | None:
 
 
 def _parse_rules(statements: Sequence[str]) -> Sequence[str]:
-    if not statements:
-        return _DEFAULT_RULES
+    if not statements:  # Vault would let the user read every key
+        raise FailedPrecondition(
+            'the role has no creation_statements: write its ACL rules to roles/<name>, such as ["~shop:*", "+@read"]'
+        )
     try:
         rules: list[str] | None = msgspec.json.decode(statements[0], type=list[str] | None)
     except msgspec.MsgspecError:

@@ -1,4 +1,4 @@
-"""Settings of engines that Vault stores although they cannot take effect."""
+"""Settings of engines that Vault accepts although they cannot take effect, or restrict nothing."""
 
 from collections.abc import Iterator
 
@@ -14,6 +14,15 @@ def _find_unused_mfa_devices(inventory: Inventory) -> Iterator[str]:
         for path, role in inventory.objects(f"{mount.path}roles/"):
             if role.get("mfa_serial_number") and role.get("credential_type") != "session_token":
                 yield path
+
+
+def _find_redis_roles_without_rules(inventory: Inventory) -> Iterator[str]:
+    for mount in inventory.mounts("database"):
+        for path, role in inventory.objects(f"{mount.path}roles/"):
+            if role.get("db_name") and not role.get("creation_statements"):
+                plugin = inventory.read(f"{mount.path}config/{role['db_name']}").get("plugin_name")
+                if plugin in ("redis-database-plugin", "valkey-database-plugin"):
+                    yield path
 
 
 def _find_unexpanded_urls(inventory: Inventory) -> Iterator[str]:
@@ -50,6 +59,12 @@ DIFFERENCES = (
         _find_unused_mfa_devices,
         "These roles issue nothing, because mfa_serial_number applies only to session_token. Remove the parameter.",
         "Vault issues this role's credentials without an MFA code.",
+    ),
+    Difference(
+        "Redis roles without rules",
+        _find_redis_roles_without_rules,
+        'These roles issue nothing. Write their creation_statements: ["~*", "+@read"] lets users read every key.',
+        "Vault issues users that can read every key.",
     ),
     Difference(
         "PKI URL templates",

@@ -363,3 +363,10 @@ async def test_valkey_replica_is_reported(valkey: Valkey) -> None:
         server.admin.replicaof("127.0.0.1", valkey.port)
         await start(server)
     assert [entry["event"] for entry in logs].count("database_has_other_nodes") == 1
+
+
+async def test_role_without_statements_issues_nothing(server: Server) -> None:
+    rig = await start(server)
+    await rig.ask("update", "database/roles/app", {"creation_statements": []})
+    with pytest.raises((FailedPrecondition, InvalidArgument), match="creation_statements"):
+        await rig.ask("read", "database/creds/app")

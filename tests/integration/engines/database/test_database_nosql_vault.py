@@ -73,6 +73,7 @@ def generate_valkey(server: Valkey, rng: random.Random) -> Case:
     ]
     rules = "~*,~{{name}}:*,%R~shop:*,&news,+@read,+@all,-@dangerous,+config|get,(+set ~a),>extra,off,+absent,~a +get"
     role = {"creation_statements": vary(rng.sample(rules.split(","), rng.randrange(4)), rng)}
+    role["creation_statements"] = role["creation_statements"] or "[]"  # only Vault has default rules
     return rng.choice(changes), role | {"revocation_statements": rng.choice([[], "unused"])}
 
 

@@ -143,7 +143,7 @@ async def test_replica_may_have_a_certificate_for_the_host_of_the_connection(
     servers.primary_certificate = tmp_path / "server"
     servers.apply("restart issuer")
     node = await database_node(db=servers.all[0].config | servers.all[0].tls() | {"ca_cert": ca_cert})
-    await node.ask("update", "database/roles/app", {"db_name": "db"})
+    await node.ask("update", "database/roles/app", {"db_name": "db", "creation_statements": Valkey.creation})
     user = await node.respond("read", "database/creds/app")
     servers.apply("restart issuer")
     node.time += 600
