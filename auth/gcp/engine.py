@@ -27,7 +27,7 @@ from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Constraints, Roles, never_matches
 from holdfast.auth.gcp import instances as gcp_instances
 from holdfast.auth.gcp.configuration import ROTATION, SETTINGS, Config, load_config, shared_access_token
-from holdfast.auth.gcp.existence import ACCOUNT_ID, Lookups
+from holdfast.auth.gcp.existence import ACCOUNT_ID, Lookups, has_unique_id
 from holdfast.common.insecure import Risk
 from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import (
@@ -239,7 +239,8 @@ class GcpMethod:
         try:
             with fallback.if_unreachable():  # an outage must not end tokens
                 _, is_checked = await _check_identity(ctx, view, await load_config(view), role, metadata)
-                return login if is_checked else mark_without_lookup(login, ctx.now)
+                is_holder = role.type != "iam" or has_unique_id(metadata)
+                return login if is_checked and is_holder else mark_without_lookup(login, ctx.now)
         except LoginRejected:
             return None
         login = await self.login_now(metadata, view)

@@ -28,6 +28,11 @@ ACCOUNT_ID = ":account_id"
 _UNIDENTIFIED = "an imported token's metadata does not identify its holder, who must log in again"
 
 
+def has_unique_id(metadata: Mapping[str, str]) -> bool:
+    """Return whether a login recorded its account's ID. A lookup by address could find a later account instead."""
+    return (metadata.get(ACCOUNT_ID) or metadata.get("service_account_id", "")).isdecimal()
+
+
 class _CannotLookUp(Exception):
     """The mount lacks what a lookup needs. error: the request's error if the lookup may not be skipped."""
 

@@ -421,6 +421,7 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
     for path, source in sources.items():  # fail now instead of at every login
         keys = await ctx.compute(key_source.fetch_jwks, *source)
         save(view, path, key_source.Fetched(keys=keys, at=int(ctx.now.timestamp())))
+    await userinfo.forget_provider(view)
     return config
 
 

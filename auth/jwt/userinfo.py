@@ -1,4 +1,7 @@
-"""Completes an ID token's claims from the provider's UserInfo endpoint (OIDC Core 1.0, 5.3)."""
+"""Completes an ID token's claims from the provider's UserInfo endpoint (OIDC Core 1.0, 5.3).
+
+userinfo-adds-groups   not empty once UserInfo has listed a group that an ID token's own list lacked
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -6,6 +9,7 @@ from typing import Any
 import msgspec
 
 from holdfast.auth.common import jwt_keys as key_source
+from holdfast.auth.common import observations
 from holdfast.auth.common.http_client import fetch
 from holdfast.auth.common.jwt_claims import Role, claim
 from holdfast.auth.common.jwt_keys import Config
@@ -18,6 +22,8 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected,
 
 _WITHOUT_USERINFO = Fallback("config", "OIDC logins use the ID token's claims without those of UserInfo")
 
+_ADDS_GROUPS = "userinfo-adds-groups"
+
 _TOKEN_CLAIMS = frozenset(("iss", "sub", "aud", "azp", "exp", "nbf", "iat", "auth_time", "nonce"))
 """The claims that make an ID token valid, which UserInfo cannot supply."""
 
@@ -29,6 +35,7 @@ async def merge_claims(
 
     As in Vault, even a rejected request is only reported, because some providers issue access tokens for another API.
     The ID token has authenticated the user, and the role still rejects a login that lacks a claim that it requires.
+    But a group's policies may deny access, so LoginRejected is raised if this provider's ID tokens have omitted groups.
     """
     replaces_claims = ctx.vault_mode
     used = {role.user_claim, role.groups_claim, *role.bound_claims, *role.claim_mappings} - {"", *_TOKEN_CLAIMS}
@@ -36,11 +43,14 @@ async def merge_claims(
         return id_claims
     try:
         user_claims = await _fetch_claims(ctx, view, config, id_claims, access_token)
-    except LoginRejected as rejected:
-        _WITHOUT_USERINFO.report_use(str(rejected))
-        return id_claims
-    except (Unreachable, Rejected, InvalidArgument, FailedPrecondition) as error:
-        _WITHOUT_USERINFO.report_use(error.message)
+    except (LoginRejected, Unreachable, Rejected, InvalidArgument, FailedPrecondition) as error:
+        cause = str(error) if isinstance(error, LoginRejected) else error.message
+        if replaces_claims and role.groups_claim and await observations.get(view, _ADDS_GROUPS, source="config"):
+            raise LoginRejected(
+                f"only UserInfo lists all groups, and it has failed ({cause}). If the provider's ID tokens now list"
+                " them all, write the method's config again"
+            ) from None
+        _WITHOUT_USERINFO.report_use(cause)
         return id_claims
     _WITHOUT_USERINFO.report_end()
     additions = {
@@ -48,7 +58,24 @@ async def merge_claims(
         for name, value in user_claims.items()
         if name not in _TOKEN_CLAIMS and (replaces_claims or id_claims.get(name) is None)
     }
-    return {**id_claims, **additions}
+    merged = {**id_claims, **additions}
+    if role.groups_claim and _adds_groups(claim(id_claims, role.groups_claim), claim(merged, role.groups_claim)):
+        await observations.put(view, _ADDS_GROUPS, b"1", source="config")
+    return merged
+
+
+async def forget_provider(view: StorageView) -> None:
+    """Discard what logins have learned about UserInfo, because the provider may have changed."""
+    if await observations.get(view, _ADDS_GROUPS, source="config"):
+        await observations.put(view, _ADDS_GROUPS, b"", source="config")
+
+
+def _adds_groups(in_token: object, merged: object) -> bool:
+    """Return whether an ID token has the groups claim, but not all of its merged values. One group may be a string."""
+    if in_token is None or merged is None or in_token == merged:
+        return False
+    before, after = (names if isinstance(names, list) else [names] for names in (in_token, merged))
+    return not set(map(str, after)) <= set(map(str, before))
 
 
 def without_unusable_mappings(role: Role, id_claims: Mapping[str, Any], merged: Mapping[str, Any]) -> Role:

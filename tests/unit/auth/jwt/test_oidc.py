@@ -222,3 +222,25 @@ async def test_unusable_endpoint_is_named(
     monkeypatch.setattr(jwt_keys, "fetch_discovery_document", fetch_changed)
     with pytest.raises(InvalidArgument, match=message):
         await begin(node, provider)
+
+
+async def test_login_needs_userinfo_once_it_has_added_a_group(
+    provider: Issuer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def log_in(userinfo: list[str] | int) -> None:
+        provider.userinfo = userinfo if isinstance(userinfo, int) else {"sub": "ada", "groups": userinfo}
+        await finish(node, await begin(node, provider, groups=["staff", "ops"]))
+
+    monkeypatch.setattr(provider, "userinfo", 401)
+    node = await node_with(provider, groups_claim="groups")
+    await node.ask("update", "sys/config/vault-mode", {"enabled": True})
+    await log_in(["ops", "staff"])
+    await log_in(500)
+    await log_in(["ops", "staff", "suspended"])
+    for status in (401, 500):
+        with pytest.raises(Unauthenticated):
+            await log_in(status)
+    await log_in(["ops"])
+    config = {"oidc_discovery_url": provider.url, "oidc_client_id": "us", "default_role": "staff"}
+    await node.ask("update", "auth/oidc/config", config)
+    await log_in(401)
