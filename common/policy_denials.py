@@ -73,6 +73,11 @@ def on_data_route(text: str, depth: int) -> str:
     return "/".join(segments)
 
 
+def reads_keys(path: str, depth: int) -> bool:
+    """Return whether a path is on the route `subkeys/`, which returns the keys of a secret's data."""
+    return "/subkeys/" in path and path.split("/", depth + 1)[depth : depth + 1] == ["subkeys"]
+
+
 def protects_secret(denial: str, grant: str, depth: int) -> bool:
-    """Return whether a denial of a secret's data overrides the grant of another route that changes the secret."""
+    """Return whether a denial of a secret's data overrides the grant of a route that changes it or reads its keys."""
     return not covers(denial, on_data_route(grant, depth))

@@ -17,7 +17,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from holdfast.common.policy_denials import is_exception, on_data_route, protects_secret
+from holdfast.common.policy_denials import is_exception, on_data_route, protects_secret, reads_keys
 from holdfast.common.policy_patterns import lowercase_below, overlaps, priority
 from holdfast.core.identity_templates import Subject, UnresolvedPattern, UnsafePattern
 from holdfast.core.plugin.fields import Field
@@ -74,8 +74,8 @@ _POLICY_WEIGHT = 8
 
 _DENIES_ALL = "the rule denies all access to this path"
 _DENIES_CHANGES = (
-    "the rule denies the secret's data, which also protects the secret from changes: to allow this one, grant its path"
-    " at least as specifically as the denial"
+    "the rule denies the secret's data, which also hides its keys and protects it from changes: to allow this request,"
+    " grant its path at least as specifically as the denial"
 )
 
 
@@ -124,8 +124,13 @@ class AccessRequest(msgspec.Struct, frozen=True):
 
     @property
     def data_path(self) -> str:
-        """For a change to a KV secret by another route than `data/`, the secret's path there. Otherwise ""."""
-        if not self.kv_depth or self.indirect or not self.operation.writes:
+        """For a change to a KV secret by another route than `data/`, or a read of its keys, the secret's path there.
+
+        Otherwise "".
+        """
+        if not self.kv_depth or self.indirect:
+            return ""
+        if not self.operation.writes and not reads_keys(self.path, self.kv_depth):
             return ""
         path = on_data_route(self.path, self.kv_depth)
         return "" if path == self.path else path
@@ -386,7 +391,7 @@ class Acl:
         return sorted(found, key=lambda denial: priority(denial.pattern), reverse=True)
 
     def _find_protection(self, data_path: str, grant: MergedRules, kv_depth: int) -> list[Denial[MergedRules]]:
-        """Return the denials of a secret's data that overrule the grant of another route that changes the secret."""
+        """Return the denials of a secret's data that overrule the grant of another of its routes."""
         if not (matching := self._find_denials(data_path, Operation.READ, kv_depth)):
             return []
         deciding = next(iter(self._matching(data_path, Operation.READ)), None)

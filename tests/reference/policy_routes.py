@@ -30,10 +30,10 @@ A restriction on the canonical route applies to each route beside it.
 NOTES = """\
 - KV: a constraint on `version` covers `stage` and `version_id` when they select another version than the current
   one. A rule on `metadata/FOLDER/` covers the folder's names in recursive lists, `ListSecrets`, Azure's lists and
-  watches. As in Vault, a rule on `data/NAME` does not restrict `subkeys/NAME`, which returns keys without values:
-  deny it separately.
+  watches.
 - KV: a denial of `data/NAME` also
-  [protects the secret](../concepts/policies.md#a-denied-secret-cannot-be-changed-or-removed) from changes.
+  [protects the secret](../concepts/policies.md#a-denied-secret-cannot-be-changed-or-removed) from changes, and hides
+  its keys at `subkeys/NAME`.
 - Transit: JOSE's `wrap` counts as encryption, and `unwrap` as decryption.
 - PKI: a managed certificate is checked at `issue/ROLE` with the parameters `common_name`, the SANs and `ttl`. A
   rule on an issuer or key covers it by ID, by name and as `default`. `intermediate/cross-sign` counts as the type

@@ -148,8 +148,10 @@ def _explain_denial(namespace: _Namespace, denial: PolicyRule) -> Iterator[str]:
                 for grant in _find_overruled(namespace, denial, insert_route(pattern, depth, route)):
                     yield f"overrules {_name(grant, denial)}"
         elif pattern.split("/")[depth : depth + 1] == ["data"]:
-            for grant in _find_changing_grants(namespace, denial, pattern, depth):
+            for grant in _find_other_grants(namespace, denial, depth, _CHANGING_ROUTES, _WRITES):
                 yield f"keeps {_name(grant, denial)} from changing or removing its secrets"
+            for grant in _find_other_grants(namespace, denial, depth, ("subkeys",), frozenset(("read",))):
+                yield f"keeps {_name(grant, denial)} from reading the keys of its secrets"
 
 
 def _find_overruled(namespace: _Namespace, denial: PolicyRule, pattern: str) -> Iterator[PolicyRule]:
@@ -168,14 +170,18 @@ def _find_overruled(namespace: _Namespace, denial: PolicyRule, pattern: str) -> 
                 yield grant
 
 
-def _find_changing_grants(namespace: _Namespace, denial: PolicyRule, pattern: str, depth: int) -> Iterator[PolicyRule]:
+def _find_other_grants(
+    namespace: _Namespace, denial: PolicyRule, depth: int, routes: Iterable[str], capabilities: frozenset[str]
+) -> Iterator[PolicyRule]:
+    """Yield the grants of any of these capabilities, at these routes, that a denial of `data/` overrules."""
+    pattern = widest_pattern(denial.rule.pattern)
     *mount, _, name = (*pattern.split("/", depth + 1), "")[: depth + 2]
-    for route in _CHANGING_ROUTES:
+    for route in routes:
         other = "/".join((*mount, route, name))
         if any(covers(written, other) for written in namespace.denials[denial.policy]):
             continue  # the policy denies this route itself
         for grant in namespace.grants(other, denial.policy):
-            if grant.rule.capabilities & _WRITES and protects_secret(pattern, grant.shape, depth):
+            if grant.rule.capabilities & capabilities and protects_secret(pattern, grant.shape, depth):
                 yield grant
 
 

@@ -14,6 +14,7 @@ POLICIES = {
     "mistyped": rule("d/data/*/prod/*", "deny"),
     "short": rule("short/data/*", "read") + rule("short/prod/*", "deny"),
     "protecting": rule("kept/*", "read delete") + rule("kept/data/keep", "deny"),
+    "hiding": rule("keys/*", "read") + rule("keys/data/keep", "deny"),
     "cleanup": rule("clean/metadata/*", "delete") + rule("clean/data/*", "deny"),
     "lister": rule("e/*", "list") + rule("e/hr/*", "deny"),
     "corrected": rule("h/*", "list") + rule("h/hr/*", "deny") + rule("h/hr", "deny"),
@@ -27,11 +28,13 @@ POLICIES = {
     "by-id": rule("g/{{identity.entity.id}}/*", "read"),
 }
 OBJECTS = {
+    "sys/mounts/keys": {"type": "kv", "options": {"version": "2"}},
     **{f"sys/mounts/{name}": {"type": "kv", "options": {"version": "2"}} for name in ("c", "short", "kept", "clean")},
     **{f"sys/policies/acl/{name}": {"policy": text} for name, text in POLICIES.items()},
 }
 AFFECTED = {
     "denials": [
+        "sys/policies/acl/hiding: line 2 keeps line 1 from reading the keys of its secrets",
         "sys/policies/acl/lister: line 2 overrules line 1",
         "sys/policies/acl/mistyped: line 1 overrules line 1 of reader",
         "sys/policies/acl/overruling: line 2 overrules line 1",

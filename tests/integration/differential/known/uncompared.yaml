@@ -24,8 +24,8 @@
   fields: []
   difference: >
     A denial of a secret's `data/` path [also stops changes](../concepts/policies.md#a-denied-secret-cannot-be-changed-or-removed) at its other
-    routes, unless their grant is at least as specific.
-  reason: "Security: a token could destroy a secret that it is denied."
+    routes, and reads of `subkeys/`, unless their grant is at least as specific.
+  reason: "Security: a token could destroy a secret that it is denied, or read its keys."
 - requests: ["* *"]
   fields: []
   difference: >

@@ -167,6 +167,21 @@ async def test_denial_of_data_protects_the_secret(mode: str) -> None:
         assert await is_allowed(node, auth, "delete secret/metadata/app/keep") is expected, (grants, denial)
 
 
+async def test_denial_of_data_hides_the_keys(mode: str) -> None:
+    node = await start(mode)
+    await node.ask("update", "secret/data/subkeys/keep", DATA)
+    for grant, denial, expected in (
+        ("secret/*", "secret/data/subkeys/keep", False),
+        ("secret/subkeys/*", "secret/data/subkeys/keep", False),
+        ("secret/*", "secret/data/other", True),
+        ("secret/subkeys/subkeys/keep", "secret/data/subkeys/keep", True),
+        ("secret/subkeys/*", "secret/data/*", True),
+    ):
+        auth = await token_with(node, rule(grant, "read"), rule("secret/metadata/*", "read"), rule(denial, "deny"))
+        assert await is_allowed(node, auth, "read secret/subkeys/subkeys/keep") is expected, (grant, denial)
+        assert await is_allowed(node, auth, "read secret/metadata/subkeys/keep")
+
+
 async def test_overruled_rule_and_second_denial_still_restrict_other_routes(mode: str) -> None:
     node = await start(mode)
     await node.ask("update", "sys/policies/acl/web", GRANT)
