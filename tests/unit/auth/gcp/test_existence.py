@@ -78,12 +78,13 @@ async def test_deleted_identity_is_rejected_even_if_its_login_was_not_checked(go
 
 
 async def test_account_with_the_same_address_does_not_confirm_an_unchecked_login(google: GoogleCloud) -> None:
-    node = await configured({"custom_endpoint": {"api": f"{google.url}/www"}})
+    node = await configured(google.login_config())
+    google.failing[LOOKUPS["iam"]] = 403
     await node.ask("update", "auth/gcp/role/iam", {"token_period": "20h"})
     former = await log_in(node, "iam", sign(node, google, "iam"))
     google.delete_account(ACCOUNT)
     google.add_account(ACCOUNT)
-    await node.ask("update", "auth/gcp/config", google.login_config())
+    google.failing.clear()
     current = await log_in(node, "iam", sign(node, google, "iam"))
     node.time += 15 * 3600
     for token in (former, current):
