@@ -113,7 +113,7 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     ),
     "ssh": (_SNAPSHOT_READ, _SNAPSHOT_RECOVERY),
     "transit": (
-        Harmless("managed_key_id managed_key_name", "it applies only to managed keys, which transit does not use"),
+        Rejected("managed_key_id managed_key_name", "transit has no managed keys: write hsm=true to versions/NAME"),
         Harmless("iv", "it applies only to CBC keys, which are not available"),
         Rejected("signature_context", "Ed25519ph and Ed25519ctx are not available"),
         Rejected("cmac mac_length", "CMAC is not available"),

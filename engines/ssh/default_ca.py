@@ -116,8 +116,23 @@ async def from_request(ctx: HandlerContext, view: StorageView) -> Authority:
     elif data["generate_signing_key"] is False:
         raise InvalidArgument("private_key is missing: send one, or set generate_signing_key", field="private_key")
     else:
+        _reject_empty_managed_key(ctx)
         private = await ctx.generate(keys.new_key, data["key_type"] or "rsa", data["key_bits"])
     return _new_authority(private, data["public_key"])
+
+
+def _reject_empty_managed_key(ctx: HandlerContext) -> None:
+    """Keep an unset variable from generating a stored key in place of the HSM's.
+
+    Terraform sends both parameters empty, but always with `generate_signing_key`.
+    """
+    for name in MANAGED_KEY_FIELDS:
+        if ctx.data[name] == "" and not ctx.data["generate_signing_key"]:
+            raise InvalidArgument(
+                f"{name} is empty, so the CA key would be stored outside the HSM: name a managed key, or send"
+                " generate_signing_key=true for a stored key",
+                field=name,
+            )
 
 
 async def _managed_authority(ctx: HandlerContext, view: StorageView) -> Authority:

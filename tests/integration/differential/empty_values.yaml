@@ -31,7 +31,7 @@ unreached:
       - sys/restore-repair/*
   - reason: It needs an HSM. test_managed_keys.py sends it empty and blank values.
     parameters: [sys/managed-keys/*]
-  - reason: It needs an HSM. An empty value names no managed key, and test_engines_ssh_hsm.py sends a blank one.
+  - reason: It needs an HSM. test_empty_managed_keys.py sends it empty and blank values.
     parameters: [ssh/config/ca managed_key_*]
   - reason: Only the Redis driver accepts them, and the scenarios use PostgreSQL.
     parameters: ["database/config/{name} tls", "database/config/{name} ca_cert"]

@@ -27,9 +27,14 @@ class _KeyReference(Text):
 
 
 MANAGED_KEY_FIELDS: Mapping[str, Field] = {
-    "managed_key_name": _KeyReference("The name of a key in the HSM that an operator has granted to this mount."),
-    "managed_key_id": _KeyReference("The UUID of such a key, instead of its name.", label="Managed key ID"),
+    "managed_key_name": _KeyReference(
+        "The name of a key in the HSM that an operator has granted to this mount.", default=None
+    ),
+    "managed_key_id": _KeyReference(
+        "The UUID of such a key, instead of its name.", default=None, label="Managed key ID"
+    ),
 }
+"""Each is None if it is omitted, and "" if it is sent empty."""
 
 
 class SigningContext(HandlerContext, frozen=True):
@@ -67,7 +72,8 @@ def names_managed_key(ctx: HandlerContext) -> bool:
 
 async def resolve_managed_key(ctx: HandlerContext, view: StorageView) -> ManagedKey:
     """Return the key that the request names. Raise InvalidArgument unless it is granted to the mount."""
-    return await managed_keys.resolve(view, name=ctx.data["managed_key_name"], key_id=ctx.data["managed_key_id"])
+    name, key_id = ctx.data["managed_key_name"], ctx.data["managed_key_id"]
+    return await managed_keys.resolve(view, name=name or "", key_id=key_id or "")
 
 
 def managed_signer(ctx: HandlerContext, view: StorageView, key: ManagedKey, *, anonymous: bool = False) -> Signer:
