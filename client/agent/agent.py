@@ -301,6 +301,9 @@ class Agent:
 
     def _run_once(self) -> int | None:
         """Run one iteration. Return the exit code if it was the last."""
+        if self._stopped and self._exits_when_complete:
+            log.error("the agent was stopped before it had written all its files")
+            return 128 + self._stopped
         if self._stopped:
             return 0 if self._child is None else self._child_stopped()
         if self._child is not None and (ended := self._child.exit_code) is not None:

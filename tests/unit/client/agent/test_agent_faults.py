@@ -44,8 +44,9 @@ def _signals() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("_signals")
-def test_agent_stops_immediately_during_outage(tmp_path: Path) -> None:
-    settings = read(template(tmp_path / "a", "{{ secret `db/creds` }}"))
+@pytest.mark.parametrize(("setting", "code"), [("", 0), ("exit_after_auth = true", 128 + signal.SIGTERM)])
+def test_agent_stops_immediately_during_outage(tmp_path: Path, setting: str, code: int) -> None:
+    settings = read(template(tmp_path / "a", "{{ secret `db/creds` }}") + setting)
     with socket.create_server(("127.0.0.1", 0)) as silent:
 
         def end_it() -> None:
@@ -56,7 +57,7 @@ def test_agent_stops_immediately_during_outage(tmp_path: Path) -> None:
 
         threading.Thread(target=end_it, daemon=True).start()
         config = ClientConfig(f"127.0.0.1:{silent.getsockname()[1]}", token="hfs.t", timeout_s=3600, max_retries=1000)
-        assert Agent(settings, config, {}).run() == 0
+        assert Agent(settings, config, {}).run() == code
 
 
 @pytest.mark.usefixtures("_signals")
