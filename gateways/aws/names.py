@@ -51,7 +51,7 @@ class AwsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
         return self.arn(name_of(path), secret_id)
 
     def is_ambiguous(self, kms_key_id: str) -> bool:
-        """Return whether an alias has no exact mapping, so that `key_of` ignores some of its segments."""
+        """Return whether an alias has no exact mapping, so that `key_of` would ignore some of its segments."""
         alias = _without_arn(kms_key_id)
         return alias.count("/") > 1 and alias not in self.key_aliases and bool(self.key_of(kms_key_id))
 

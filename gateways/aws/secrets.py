@@ -190,9 +190,10 @@ def _key_settings(account: Account, kms_key_id: str | None) -> dict[str, str]:
     if kms_key_id and not kms_key_id.rpartition("/")[2].strip():  # as from "alias/$KEY"
         raise aws_error(INVALID_PARAMETER, 'KmsKeyId has no key name: add it, or send "" to use no key')
     if account.places.is_ambiguous(kms_key_id):
-        account.warn(
-            "only the last segment of KmsKeyId selects the transit key, so other aliases may share that key: map the"
-            " alias in aws.key_aliases in node.yaml"
+        raise aws_error(
+            INVALID_PARAMETER,
+            "KmsKeyId names no transit key, because a key's name has no slash: send alias/NAME, or map this alias in"
+            " aws.key_aliases in node.yaml",
         )
     key = account.places.key_of(kms_key_id)
     return (

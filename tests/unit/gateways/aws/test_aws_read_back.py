@@ -167,22 +167,31 @@ async def test_removed_tags_and_replicas_leave_nothing_behind() -> None:
     assert "KmsKeyId" not in described["ReplicationStatus"][0]
 
 
-async def test_alias_prefers_its_mapping_and_otherwise_warns() -> None:
+async def test_alias_with_a_slash_needs_a_mapping() -> None:
     node = await new_node()
     await node.ask("update", "transit/keys/prod")
     aws = await boto3_client(node, AwsConfig(key_aliases={"alias/prod/shop": "prod"}))
     cases = [
-        ("alias/prod/shop", "prod", False),
-        ("arn:aws:kms:us-west-2:000000000000:alias/prod/shop", "prod", False),
-        ("alias/test/shop", "shop", True),
-        ("alias/shop", "shop", False),
+        ("alias/shop", "shop"),
+        ("alias/prod/shop", "prod"),
+        ("arn:aws:kms:us-west-2:000000000000:alias/prod/shop", "prod"),
     ]
     await aws("create_secret", Name="app", SecretString="a")
-    for alias, key, warns in cases:
-        response = await aws("update_secret", SecretId="app", KmsKeyId=alias)
-        assert ("x-holdfast-warning" in response["ResponseMetadata"]["HTTPHeaders"]) is warns
+    for alias, key in cases:
+        await aws("update_secret", SecretId="app", KmsKeyId=alias)
+        with pytest.raises(ClientError, match="key_aliases"):
+            await aws("update_secret", SecretId="app", KmsKeyId="alias/test/shop")
         [version] = (await aws("list_secret_version_ids", SecretId="app"))["Versions"]
         assert version["KmsKeyIds"] == [AwsConfig().key_arn(key)]
+    with pytest.raises(ClientError, match="key_aliases"):
+        await aws("create_secret", Name="other", SecretString="a", KmsKeyId="alias/test/shop")
+
+
+async def test_warning_of_the_engine_is_in_a_header() -> None:
+    node = await new_node()
+    await node.ask("update", "secret/data/large", {"text": "x" * 800_000})
+    response = await (await boto3_client(node))("update_secret", SecretId="large", KmsKeyId="alias/shop")
+    assert "not re-encrypted" in response["ResponseMetadata"]["HTTPHeaders"]["x-holdfast-warning"]
 
 
 async def test_managed_key_is_read_back_until_it_is_cleared() -> None:
