@@ -121,7 +121,10 @@ class StoredNames:
         return (PathSpec("", {Operation.READ: read}, self.help, tree=True, every_token=True),)
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Return the stored `name`; "" if the requests need no other name, or if the caller may not learn it."""
+        """Return the stored `name`; "" if the requests need no other name, or if the caller may not learn it.
+
+        `occupied` is added if the object to create does not exist, and another request finds one with its name.
+        """
         assert isinstance(view, Transaction)
         lookups = [found for request in ctx.data["requests"] if (found := await self._look_up(ctx, view, request))]
         # Only requests that the caller may send affect the result. Others would reveal which names exist.
@@ -135,9 +138,12 @@ class StoredNames:
                     " allow writing",
                     details=NAME_TAKEN,
                 )
+        new = [lookup for lookup in lookups if lookup.operation is Operation.CREATE and not lookup.spellings]
+        is_occupied = visible and any([await lookup.is_allowed(ctx, lookup.name) for lookup in new])
+        occupied = {"occupied": True} if is_occupied else {}
         lookups = [lookup for lookup in visible if lookup.operation is Operation.CREATE] or visible
         if not lookups or any(lookup.name in lookup.spellings for lookup in lookups):
-            return Response(data={"name": ""})
+            return Response(data={"name": "", **occupied})
         stored, *others = {name for lookup in lookups for name in lookup.spellings}
         if others:
             raise AlreadyExists(
@@ -149,7 +155,7 @@ class StoredNames:
                 "the name is stored in another letter case, and a policy has a deny rule that covers the requested"
                 " spelling but not the stored one: use the stored name, or extend the rule to it"
             )
-        return Response(data={"name": stored})
+        return Response(data={"name": stored, **occupied})
 
     async def _escapes_deny_rule(self, scope: Scope, txn: Transaction, paths: Sequence[tuple[str, str]]) -> bool:
         """Return whether a deny rule of any policy matches a requested path, but not the path with the stored name.

@@ -12,6 +12,7 @@ import msgspec
 
 from holdfast.core.pipeline.stored_names import NAME_TAKEN, OTHER_SPELLING, REQUESTS_MAX, STORED_NAME_PATH
 from holdfast.core.request import Operation
+from holdfast.gateways.azure.managed import belongs_to_certificate
 from holdfast.gateways.azure.vault import AzureResponse, Vault
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 
@@ -56,7 +57,7 @@ def _creating_requests(vault: Vault) -> Sequence[str]:
     secrets, keys, managed = vault.places.secrets, vault.places.keys, f"{vault.places.certificates}/managed"
     match vault.asked.method, vault.asked.path:
         case "PUT", ("secrets", name):
-            return [f"create {secrets}/data/{name}"]
+            return [f"create {secrets}/data/{name}", f"read {managed}/private/{name}/latest"]
         case ("PUT", ("keys", name)) | ("POST", ("keys", name, "create")):
             return [f"create {keys}/versions/{name}", f"read {managed}/keys/{name}/latest"]
         case "PUT" | "PATCH", ("certificates", "issuers", name):
@@ -85,6 +86,8 @@ async def _use_stored_name(vault: Vault, index: int, requests: Sequence[str]) ->
         if error.details == NAME_TAKEN:
             raise
         return None  # a network rule on sys/ must not block the requests that it does not cover
+    if response.get("occupied") and path[0] == "secrets":  # the new secret would hide the certificate's
+        raise belongs_to_certificate("secret")
     stored = response["name"]
     if stored.lower() != path[index].lower():
         return False

@@ -44,7 +44,12 @@ async def check_own(vault: Vault, kind: str, name: str, *, new: bool = False) ->
             raise AlreadyExists("a deleted certificate has this name: recover it or purge it") from None
         if not new or error.details.get("kind") != "certificate_pending":
             return
-    raise FailedPrecondition(
+    raise belongs_to_certificate(kind)
+
+
+def belongs_to_certificate(kind: str) -> FailedPrecondition:
+    """Return the error for a change of a certificate's key or secret. kind: "key" or "secret"."""
+    return FailedPrecondition(
         f"this {kind} belongs to the certificate with the same name: change or delete the certificate, or use"
         " another name",
         details={"kind": f"{kind}_managed"},

@@ -36,6 +36,17 @@ async def test_every_secret_operation_uses_the_stored_name() -> None:
     assert (await azure.ok("GET", "/secrets/team%2Fdb%2Fpassword"))["value"] == "Team/Db/Password"
 
 
+async def test_new_secret_cannot_hide_that_of_a_certificate() -> None:
+    azure = await new_vault()
+    await azure.ok("POST", "/certificates/WebCert/create", certificate())
+    for name in ("WebCert", "webcert"):
+        status, response = (await azure("PUT", f"/secrets/{name}", {"value": "1"}))[:2]
+        assert (status, "belongs to the certificate" in response["error"]["message"]) == (403, True)
+        assert (await azure.ok("GET", f"/secrets/{name}"))["managed"]
+    await azure.store("WebCert")
+    await azure.ok("PUT", "/secrets/WebCert", {"value": "a stored secret stays writable"})
+
+
 async def test_keys_certificates_and_issuers_use_the_stored_name() -> None:
     azure = await new_vault()
     await azure.ok("POST", "/keys/AppKey/create", EC_KEY)
