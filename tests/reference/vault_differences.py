@@ -143,7 +143,7 @@ UI use Vault's API. Both reach the same objects, but gRPC keeps what a write omi
 |---|---|---|
 | `null` for what restricts nothing | counts as omitted | [clears some parameters](vault-api.md#null) |
 | unset values | `[]`, `{}`, `""` or null | null or omitted, as in Vault |
-| a final slash in KV and the cubbyhole | is ignored | names a folder: a read gets 404, and a change 400 |
+| a final slash in KV and the cubbyhole | only a read ignores it | a read gets 404, and a change 400 |
 | an empty path segment | is rejected | is redirected for a read, login, renewal, revocation or seal |
 | reading a path below a mount in `sys/mounts` | finds nothing | returns that mount |
 | results of `sys/rotate`, `revoke-prefix` and others | are returned | status 204, or 200 if nothing was revoked |

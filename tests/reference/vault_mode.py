@@ -55,8 +55,8 @@ Each row names the APIs that it covers. Any other API has the behavior under "of
 | gRPC | the `holdfast` command and the Python SDK |
 | AWS, Azure | the clients of [AWS Secrets Manager](aws-secrets-manager.md) and [Azure Key Vault](azure-key-vault.md) |
 
-For example, `vault delete identity/group/name/admins` deletes the group `Admins`. With `holdfast`, the command deletes
-nothing, succeeds, and warns that `Admins` remains."""
+For example, `vault delete identity/group/name/admins` deletes the group `Admins`. With `holdfast`, the command fails,
+and names `Admins`."""
 
 API_NAMES = {Api.VAULT: "Vault", Api.GRPC: "gRPC", Api.AWS: "AWS", Api.AZURE: "Azure"}
 
