@@ -39,7 +39,7 @@ from holdfast.gateways.aws.responses import unix_time, without_none
 from holdfast.gateways.aws.rotation import rotation_of
 from holdfast.gateways.common.accesses import ACCESSED
 from holdfast.gateways.common.validation import decode_page_token, encode_page_token
-from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 VERSIONS_KEPT = 100
 """The `max_versions` of a secret that is created through this API."""
@@ -179,17 +179,32 @@ async def update(account: Account) -> dict[str, Any]:
     params = account.parameters(_Update)
     reject_unsupported(Type=params.type)
     path = await account.path(params.secret_id)
-    settings = {"description": params.description, **_key_settings(account, params.kms_key_id)}
+    is_kept = await _has_unmapped_alias(account, path, params.kms_key_id or "")
+    settings = {"description": params.description, **_key_settings(account, params.kms_key_id, is_kept=is_kept)}
     return await _configure(account, path, params, settings, None, exists=True)
 
 
-def _key_settings(account: Account, kms_key_id: str | None) -> dict[str, str]:
-    """Return the settings for a `KmsKeyId`: the transit key and, unless it is the key's ARN, the id as given."""
+async def _has_unmapped_alias(account: Account, path: str, alias: str) -> bool:
+    """Return whether a secret already uses this alias without a mapping. Terraform sends it with every update."""
+    if not account.places.is_ambiguous(alias):
+        return False
+    try:
+        secret = await account.described(path)
+    except PermissionDenied:
+        return False
+    return account.places.key_id(secret["key"], secret.get("key_id", "")) == alias
+
+
+def _key_settings(account: Account, kms_key_id: str | None, *, is_kept: bool = False) -> dict[str, str]:
+    """Return the settings for a `KmsKeyId`: the transit key and, unless it is the key's ARN, the id as given.
+
+    is_kept: the secret already has this id, so it needs no mapping.
+    """
     if kms_key_id is None:
         return {}
     if kms_key_id and not kms_key_id.rpartition("/")[2].strip():  # as from "alias/$KEY"
         raise aws_error(INVALID_PARAMETER, 'KmsKeyId has no key name: add it, or send "" to use no key')
-    if account.places.is_ambiguous(kms_key_id):
+    if account.places.is_ambiguous(kms_key_id) and not is_kept:
         raise aws_error(
             INVALID_PARAMETER,
             "KmsKeyId names no transit key, because a key's name has no slash: send alias/NAME, or map this alias in"

@@ -187,6 +187,15 @@ async def test_alias_with_a_slash_needs_a_mapping() -> None:
         await aws("create_secret", Name="other", SecretString="a", KmsKeyId="alias/test/shop")
 
 
+async def test_secret_keeps_its_unmapped_alias() -> None:
+    node = await new_node()
+    await node.ask("update", "secret/metadata/app", {"key": "transit/shop", "key_id": "alias/test/shop"})
+    aws = await boto3_client(node)
+    await aws("update_secret", SecretId="app", Description="new", KmsKeyId="alias/test/shop")
+    with pytest.raises(ClientError, match="key_aliases"):
+        await aws("update_secret", SecretId="app", KmsKeyId="alias/prod/shop")
+
+
 async def test_warning_of_the_engine_is_in_a_header() -> None:
     node = await new_node()
     await node.ask("update", "secret/data/large", {"text": "x" * 800_000})
