@@ -6,6 +6,7 @@ equal assumptions mean no change, and any other assumption of the draft means "u
 the groups, so the log is searched again for them only if a deciding rule has such a condition.
 
 A token's ceilings are in its entries (`auth.limited_by`), and are evaluated with the draft like its own policies.
+A request that a network rule or an engine denies today is unchanged, whatever the draft says.
 """
 
 import asyncio
@@ -22,16 +23,16 @@ import msgspec
 
 from holdfast.common.hcl import plain
 from holdfast.core.access.evaluator import Evaluation, Routes, Services, Unknowns
+from holdfast.core.access.other_denials import find_network_rule, find_restriction
 from holdfast.core.access.token_access import load_entity, token_scope
 from holdfast.core.audit_search.lines import Limit, parse_address
 from holdfast.core.audit_search.messages import DENIED, SUCCESS, Filter, Query, Result
 from holdfast.core.audit_search.parameters import describe_coverage, requested_period, requested_timeout_s
 from holdfast.core.identity.names import add_names
 from holdfast.core.identity_templates import Subject
-from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.vault_rights import needs_create
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
-from holdfast.core.plugin import HandlerContext, Operation
+from holdfast.core.plugin import Caller, HandlerContext, Operation
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason
 from holdfast.core.policy.conditions import Conditions
 from holdfast.core.policy.evaluation import Evaluator, FilteredList
@@ -108,6 +109,7 @@ _UNCHANGED = _Verdict(Change.UNCHANGED)
 class _Holder(NamedTuple):
     """One of the sets of policies that must each allow a request: the token's own, or a ceiling."""
 
+    policies: tuple[str, ...]
     stored: Acl
     drafted: Acl
     subject: Subject | None
@@ -145,7 +147,7 @@ async def analyze_draft(services: Services, ctx: HandlerContext, txn: Transactio
     has_slashes = await allows_slashes(shared, name, stored)
     draft = await services.policies.compile_draft(name, plain(ctx.data["policy"]), allows_slashes=has_slashes)
     start, end = requested_period(ctx, DEFAULT_HOURS)
-    replay = _Replay(services, txn, ctx.scope, await stored_namespaces(txn), name, draft)
+    replay = _Replay(services, ctx, txn, await stored_namespaces(txn), name, draft)
     if await txn.feature_level() >= FeatureLevel.V0_10:
         replay.needed_fields.add("limited_by")
     while True:  # at most once more for each optional field
@@ -160,10 +162,10 @@ class _Replay:
     """Evaluates logged requests with and without the draft. needed_fields: the optional fields that rules depend on."""
 
     def __init__(
-        self, services: Services, txn: Transaction, scope: Scope, namespaces: Namespaces, name: str, draft: Acl
+        self, services: Services, ctx: HandlerContext, txn: Transaction, namespaces: Namespaces, name: str, draft: Acl
     ) -> None:
-        self._services, self._txn, self._scope, self._namespaces = services, txn, scope, namespaces
-        self._name, self._draft = name, draft
+        self._services, self._ctx, self._txn, self._namespaces = services, ctx, txn, namespaces
+        self._scope, self._name, self._draft = ctx.scope, name, draft
         self.needed_fields: set[str] = set()
 
     async def run(self, fields: tuple[str, ...], result: Result, deadline: float, limit: int) -> dict[str, Any] | None:
@@ -219,14 +221,28 @@ class _Replay:
         if operation in _PUTS and route is not None:  # the older log format has `update` for both
             may_create = needs_create(route.endpoint, route.spec, vault_mode=await is_vault_mode(self._txn))
             operations = _PUTS if may_create else (Operation.UPDATE,)
-        verdict = await self._evaluate(request, routes, operations)
-        if caller_scope is None and verdict.change is not Change.UNCHANGED:
+        limits = (Limit(request.policies), *msgspec.json.decode(request.limited_by, type=tuple[Limit, ...]))
+        holders = [await self._load_holder(one.policies, one.entity_id or request.entity_id) for one in limits]
+        verdict = await self._evaluate(request, routes, operations, holders)
+        if verdict.change is Change.UNCHANGED or await self._is_denied_anyway(request, routes, holders):
+            return _UNCHANGED
+        if caller_scope is None:
             return _Verdict(Change.UNKNOWN, "an older release did not record which namespace the token belongs to")
         return verdict
 
-    async def _evaluate(self, request: _Request, routes: Routes, operations: tuple[Operation, ...]) -> _Verdict:
-        limits = (Limit(request.policies), *msgspec.json.decode(request.limited_by, type=tuple[Limit, ...]))
-        holders = [await self._load_holder(one.policies, one.entity_id or request.entity_id) for one in limits]
+    async def _is_denied_anyway(self, request: _Request, routes: Routes, holders: Sequence[_Holder]) -> bool:
+        """Return whether a network rule or the engine denies a request. Without an address, every network rule does."""
+        access = _to_access(request, Operation(request.operation))
+        if await find_network_rule(self._services, self._ctx, self._txn, routes, access):
+            self.needed_fields.add("remote_address")
+            return True
+        restriction = await find_restriction(self._services, self._ctx, self._txn, routes, access)
+        callers = (Caller(policies=one.policies, facts=one.subject) for one in holders if not one.has_lost_entity)
+        return restriction is not None and any(map(restriction.denies, callers))
+
+    async def _evaluate(
+        self, request: _Request, routes: Routes, operations: tuple[Operation, ...], holders: Sequence[_Holder]
+    ) -> _Verdict:
         prefix = routes.scope.path.removeprefix(self._scope.path)
         unknowns = Unknowns(values=True, names=not request.parameters, wrapping=request.outcome != SUCCESS)
         pairs: list[tuple[_Side, _Side]] = []
@@ -267,7 +283,7 @@ class _Replay:
             others = [name for name in names if name != self._name]
             drafted = await policies.combine(self._txn, self._scope, others, self._draft)
         entity = await load_entity(self._txn, self._scope, entity_id)
-        return _Holder(stored, drafted, entity.subject if entity else None, bool(entity_id) and entity is None)
+        return _Holder(names, stored, drafted, entity.subject if entity else None, bool(entity_id) and entity is None)
 
     def _begin_evaluations(
         self, holders: Sequence[_Holder], prefix: str, unknowns: Unknowns

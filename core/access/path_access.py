@@ -14,6 +14,7 @@ from time import monotonic
 from typing import Any
 
 from holdfast.core.access.evaluator import Evaluation, Routes, Services
+from holdfast.core.access.other_denials import find_network_rule, find_restriction
 from holdfast.core.access.roles import list_roles
 from holdfast.core.audit_search.parameters import requested_timeout_s
 from holdfast.core.identity import identity_prefix, policies_of, with_identity
@@ -31,8 +32,8 @@ from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.internal.restrictions import Restriction
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.walking import scan_tree
-from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, Reason, Source
-from holdfast.core.policy.evaluation import Decider, Evaluator, operation_spec
+from holdfast.core.policy.acl import AccessRequest, Acl, Filled, Reason, Source
+from holdfast.core.policy.evaluation import Decider, operation_spec
 from holdfast.core.policy.kv_paths import resolve_api_path
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy_names import DEFAULT_POLICY, policy_prefix
@@ -81,7 +82,7 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
     found: dict[str, list[dict[str, Any]]] = {kind: [] for kind in KINDS}
     totals, problems = dict.fromkeys(KINDS, 0), list[str]()
     access = AccessRequest(target.path, operation)
-    restriction = await _find_restriction(services, ctx, txn, routes, access)
+    restriction = await find_restriction(services, ctx, txn, routes, access)
     for scope in filter(ctx.scope.contains, namespaces.from_root(target.scope)):
         holders = _Holders(services, ctx, txn, scope, routes, access, problems, restriction=restriction)
         for kind in KINDS:
@@ -101,41 +102,12 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
     await add_names(txn, ctx.caller.scope, ctx.scope, found["tokens"])
     await add_names(txn, ctx.caller.scope, ctx.scope, found["entities"], id_field="id")
     notes = [*path_notes, *problems, *_general_notes(ctx.scope, routes, target.path, operation)]
-    as_root = Evaluator(deciders=(_allow,), match=routes.match, prefix="", vault_mode=ctx.vault_mode)
-    if network_rule := await services.find_network_rule(ctx, txn, target.scope, as_root, access):
+    if network_rule := await find_network_rule(services, ctx, txn, routes, access):
         notes.append(f"{network_rule} limits this path to its CIDRs, for all who are listed")
     if restriction is not None:
         notes.append(f"{restriction.name} has denials for this operation, so those whom it denies are not listed")
     summary = {"path": path, "operation": operation.value, "totals": totals, "complete": not problems, "notes": notes}
     return summary | found
-
-
-async def _allow(access: AccessRequest) -> Decision:  # noqa: ARG001  (a Decider)
-    return Decision(Reason.ALLOWED)
-
-
-async def _find_restriction(
-    services: Services, ctx: HandlerContext, txn: Transaction, routes: Routes, access: AccessRequest
-) -> Restriction | None:
-    """Return the restriction that the path's engine enforces in addition to policies, if any."""
-    found = routes.match(access.path, access.operation)
-    if found is None or (spec := operation_spec(found, access.operation)) is None:
-        return None
-    for mount in services.mounted(routes.table, routes.scope):
-        if mount.path == found.mount_path and mount.hooks.restriction is not None:
-            context = HandlerContext(
-                operation=access.operation,
-                path="/".join(found.path),
-                fields=found.fields,
-                data={},
-                now=ctx.now,
-                random_bytes=ctx.random_bytes,
-                options=mount.options,
-                scope=routes.scope,
-                effects=spec.effects,
-            )
-            return await mount.hooks.restriction(context, txn.view(found.view_prefix))
-    return None
 
 
 def _general_notes(scope: Scope, routes: Routes, path: str, operation: Operation) -> list[str]:

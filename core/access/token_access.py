@@ -1,12 +1,16 @@
 """Reports what a token's policies allow and what the token did, even after it was revoked."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
-from holdfast.common.policy_patterns import overlaps
+import msgspec
+
 from holdfast.core import tokens
 from holdfast.core.access.evaluator import Routes, Services
+from holdfast.core.access.reach import Reach
 from holdfast.core.audit.accessors import find_accessor
+from holdfast.core.audit_search.lines import Limit
 from holdfast.core.audit_search.messages import HASH_PREFIX, SUCCESS, Filter, Group, Query
 from holdfast.core.audit_search.parameters import (
     describe_coverage,
@@ -15,19 +19,21 @@ from holdfast.core.audit_search.parameters import (
     requested_period,
     requested_timeout_s,
 )
-from holdfast.core.identity import cached_policies_of
+from holdfast.core.identity import cached_policies_of, with_identity
 from holdfast.core.identity.login_metadata import find_login_alias, with_login_metadata
 from holdfast.core.identity.names import find_names
-from holdfast.core.identity_templates import EntityPolicies
+from holdfast.core.identity_templates import EntityPolicies, Subject
 from holdfast.core.mounts.scope import ROOT_ID, Scope
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.names import paced
 from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.rules import Capability
-from holdfast.core.tokens import ROOT_POLICY, TokenEntry, global_store
+from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, TokenEntry, global_store
 from holdfast.core.tokens.batch import BATCH_PREFIX
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 DEFAULT_HOURS = 720
@@ -45,11 +51,12 @@ async def analyze_token(services: Services, ctx: HandlerContext, txn: Transactio
     if bool(accessor) == bool(token):
         raise InvalidArgument("provide either accessor or token", field="accessor")
     start, end = requested_period(ctx, DEFAULT_HOURS)
+    limits = ("limited_by",) if await txn.feature_level() >= FeatureLevel.V0_10 else ()
     query = Query(
         filter=Filter(accessor=await hash_credential(txn, accessor), token=await hash_credential(txn, token)),
         start=start,
         end=end,
-        groupings=(_ACTIVITY, ("remote_address",), _CALLER),
+        groupings=(_ACTIVITY, ("remote_address",), (*_CALLER, *limits)),
     )
     result = await services.search.search(txn, ctx.scope, query, requested_timeout_s(ctx))
     requests, addresses, callers = result.groups
@@ -84,7 +91,7 @@ async def _describe_reach(
         status, scope = "valid", scope or ctx.scope
         policies, entity_id, display_name = entry.policies, entry.entity_id, entry.display_name
     elif last is not None and scope is not None:
-        status, (policies, entity_id, display_name) = "from_audit_log", last.key[2:]
+        status, (policies, entity_id, display_name) = "from_audit_log", last.key[2:5]
     else:
         status, scope, policies, entity_id, display_name = "unknown", ctx.scope, (), "", ""
     entity = await load_entity(txn, scope, entity_id)
@@ -94,8 +101,12 @@ async def _describe_reach(
     for name, origins in entity.sources.items() if entity and entry else ():
         sources.setdefault(name, []).extend(origins)
     acl = await services.policies.acl(txn, scope, sorted(sources), entity.subject if entity else None)
-    mounts = [*(await Routes.load(services, txn, scope)).table.mounts, "auth/token/", "identity/", "sys/"]
-    rules, reached = await ctx.compute(_describe_rules, acl, tuple(sorted(mounts)))
+    acls = [acl]
+    for names, subject in await _load_ceilings(txn, scope, entry, last):
+        acls.append(await services.policies.acl(txn, scope, names, subject))
+    reach = Reach(services, txn, scope, acls)
+    mounts = sorted([*(await Routes.load(services, txn, scope)).table.mounts, "auth/token/", "identity/", "sys/"])
+    rules = await ctx.compute(_describe_rules, tuple(acls), tuple((await reach.list_capabilities()).items()))
     ceilings = (entry.ceilings if entry else None) or ()
     limits = {"creator_policies": [sorted(ceiling.policies) for ceiling in ceilings]} if ceilings else {}
     return limits | {
@@ -109,8 +120,26 @@ async def _describe_reach(
         "expire_time": rfc3339(entry.expires) if entry and entry.expires else None,
         "root": ROOT_POLICY in sources,
         "rules": rules,
-        "mounts": sorted(mounts) if ROOT_POLICY in sources else reached,
+        "mounts": [one async for one in paced(mounts) if ROOT_POLICY in sources or await reach.includes(one)],
     }
+
+
+async def _load_ceilings(
+    txn: Transaction, scope: Scope, entry: TokenEntry | None, last: Group | None
+) -> list[tuple[Sequence[str], Subject | None]]:
+    """Return the policies of each ceiling, and what fills their templates. last: the token's last audit entries."""
+    if entry is not None:
+        with suppress(PermissionDenied):  # its entity is disabled or deleted
+            token = await with_identity(txn, AuthenticatedToken("", entry, scope))
+            return [(one.policies, one.caller.facts) for one in token.ceilings]
+        return [(one.policies, None) for one in entry.ceilings or ()]
+    if last is None or len(last.key) == len(_CALLER):
+        return []
+    ceilings: list[tuple[Sequence[str], Subject | None]] = []
+    for limit in msgspec.json.decode(last.key[-1], type=tuple[Limit, ...]):
+        entity = await load_entity(txn, scope, limit.entity_id or last.key[3])
+        ceilings.append((limit.policies, entity.subject if entity else None))
+    return ceilings
 
 
 def token_scope(namespaces: Namespaces, token_namespace: str, request_namespace: str) -> Scope | None:
@@ -146,17 +175,20 @@ async def _look_up(services: Services, ctx: HandlerContext, txn: Transaction, sc
     return None if found is None else found.entry
 
 
-def _describe_rules(acl: Acl, mounts: Sequence[str]) -> tuple[list[dict[str, Any]], list[str]]:
-    """Return the merged rules, one more than a response holds at most, and the mounts in which they grant something."""
-    merged = acl.merged_rules()
-    granting = [pattern for pattern, rule in merged.items() if rule.capabilities - {Capability.DENY}]
-    rules = [
-        {
-            "path": pattern,
-            "capabilities": sorted(capability.value for capability in rule.capabilities),
-            "conditional": rule.conditional,
-            "from": [{"policy": source.policy, "line": source.rule.line} for source in rule.sources],
-        }
-        for pattern, rule in sorted(merged.items())[: RULES_MAX + 1]
-    ]
-    return rules, [mount for mount in mounts if any(overlaps(pattern, mount) for pattern in granting)]
+def _describe_rules(
+    acls: Sequence[Acl], resultant: Sequence[tuple[str, frozenset[Capability]]]
+) -> list[dict[str, Any]]:
+    """Describe the patterns of `Reach.list_capabilities`, one more than a response holds at most."""
+    merged = [acl.merged_rules() for acl in acls]
+    described = []
+    for pattern, capabilities in sorted(resultant)[: RULES_MAX + 1]:
+        rules = [by_pattern[pattern] for by_pattern in merged if pattern in by_pattern]
+        described.append(
+            {
+                "path": pattern,
+                "capabilities": sorted(capability.value for capability in capabilities),
+                "conditional": any(rule.conditional for rule in rules),
+                "from": [{"policy": source.policy, "line": source.rule.line} for source in rules[0].sources],
+            }
+        )
+    return described

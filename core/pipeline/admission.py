@@ -514,7 +514,9 @@ class Admission:
 
     async def _admit_delegated(self, token: AuthenticatedToken, call: Call, txn: Transaction) -> Admitted:
         """Route and authorize a request that a handler makes for its caller."""
-        return await self.route(await self.locate(call, txn), token)
+        target = await self.locate(call, txn)
+        call.trail.record_caller(Session(token, None).describe)
+        return await self.route(target, token)
 
     async def resume(self, call: Call, txn: Transaction, waiting: PendingRequest) -> Admitted:
         """Admit an approved request as its original requester, against the current state.

@@ -12,6 +12,7 @@ from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, CallKind
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.plugin.requester import Requester
+from holdfast.core.reads.decision_cache import Session
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.core.tokens.entries import TokenEntry
@@ -44,6 +45,7 @@ class ScheduledRequests:
             call.trail.token = token.entry
             token = await with_identity(txn, token)
             call.trail.identity_policies = token.caller.identity_policies
+            call.trail.record_caller(Session(token, None).describe)
             response = await self.admission.run_subrequest(target, token, request, NamespacePath(scope, path))
             await call.trail.decision()
             return response

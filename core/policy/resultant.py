@@ -44,7 +44,7 @@ async def list_resultant(acls: Sequence[Acl], locate: Locate) -> dict[str, froze
 async def _evaluate(pattern: str, locate: Locate) -> tuple[set[Capability], set[Capability]]:
     """Return what the token's own rules grant on a pattern's typical paths, and what it can use on at least one."""
     listed, usable = set[Capability](), set[Capability]()
-    for path in _list_typical_paths(pattern):
+    for path in list_typical_paths(pattern):
         evaluator, inner = await locate(path)
         granted, withheld = await evaluator.list_capabilities(inner)
         listed |= granted
@@ -52,7 +52,8 @@ async def _evaluate(pattern: str, locate: Locate) -> tuple[set[Capability], set[
     return listed, usable
 
 
-def _list_typical_paths(pattern: str) -> list[str]:
+def list_typical_paths(pattern: str) -> list[str]:
+    """Return paths that a pattern matches, with a name that no rule spells out in place of each wildcard."""
     path = "/".join(_ANY_NAME if segment == "+" else segment for segment in pattern.split("/"))
     if not path.endswith("*"):
         return [path]

@@ -1,17 +1,18 @@
 """`sys/internal/`: path help, the OpenAPI document and the mount list, limited to the mounts visible to the token.
 
-A mount is visible if the token's policies grant anything at or below its path. Help is a path and not an operation, so
-it needs no gateway support. As in Vault, every token may read these paths without a grant, because the responses are
-filtered. They consume no token use: the CLI looks up the mount before every `kv` command to detect the KV version.
+A mount is visible if the token's policies grant anything at or below its path that no denial overrules. Help is a path
+and not an operation, so it needs no gateway support. As in Vault, every token may read these paths without a grant,
+because the responses are filtered. They consume no token use: the CLI looks up the mount before every `kv` command to
+detect the KV version.
 """
 
 import dataclasses
 from collections.abc import Mapping, Sequence
-from functools import partial
 from typing import Any
 
 import holdfast
-from holdfast.core.access.evaluator import Routes, Services
+from holdfast.core.access.evaluator import Services
+from holdfast.core.access.reach import Reach
 from holdfast.core.mounts import plugin_help
 from holdfast.core.mounts.built_in import built_in_mounts
 from holdfast.core.mounts.openapi import Mounted, document
@@ -21,13 +22,10 @@ from holdfast.core.mounts.router import MountedEngine, SystemMount, specs_in_vau
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import BINARY_TYPE, Mount, mount_table
 from holdfast.core.mounts.tuning import effective_settings
-from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.namespaces.table import NamespacePath, stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import presentation_of
-from holdfast.core.policy.acl import Acl
-from holdfast.core.policy.evaluation import Evaluator
-from holdfast.core.policy.resultant import list_resultant
 from holdfast.core.sys.mounts import describe_mount
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import NotFound, PermissionDenied
@@ -199,33 +197,22 @@ class Introspection:
 
     async def _list_namespaces(self, ctx: HandlerContext, view: StorageView) -> Response:
         assert isinstance(view, Transaction)
-        acl = await self._caller_acl(ctx, view)
+        reach = await self._load_reach(ctx, view)
         below = [path for path in (await stored_namespaces(view)).by_path if path.startswith(ctx.scope.path)]
         keys = {
             path.removeprefix(ctx.scope.path)
             async for path in paced(below)
-            if acl is None or await self._policies.ask(acl, acl.reaches, path.removeprefix(ctx.caller.scope.path))
+            if reach is None or await reach.includes(path.removeprefix(ctx.caller.scope.path))
         }
         return Response(data={"keys": sorted({"", *keys})})
 
     async def _resultant_acl(self, ctx: HandlerContext, view: StorageView) -> Response:
         assert isinstance(view, Transaction)
-        acl = await self._caller_acl(ctx, view)
-        if acl is None:
+        reach = await self._load_reach(ctx, view)
+        if reach is None:
             return Response(data={"root": True, "chroot_namespace": ""})
-        policies, scope = self._policies, ctx.caller.scope
-        ceilings = [await policies.acl(view, scope, one.policies, one.caller.facts) for one in ctx.caller.ceilings]
-        deciders = tuple(partial(policies.apply, one) for one in (acl, *ceilings))
-        namespaces = await stored_namespaces(view)
-
-        async def locate(path: str) -> tuple[Evaluator, str]:
-            place = namespaces.locate(scope.path, path)
-            match = (await Routes.load(self._services, view, place.scope)).match
-            prefix = place.scope.path.removeprefix(scope.path)
-            return Evaluator(deciders=deciders, match=match, prefix=prefix, vault_mode=acl.vault_mode), place.path
-
         exact, globs = dict[str, Any](), dict[str, Any]()
-        async for pattern, capabilities in paced((await list_resultant([acl, *ceilings], locate)).items()):
+        async for pattern, capabilities in paced((await reach.list_capabilities()).items()):
             is_glob = pattern.endswith("*") or "+" in pattern.split("/")
             key = ctx.caller.scope.path + pattern.removesuffix("*")
             (globs if is_glob else exact)[key] = {"capabilities": sorted(capabilities)}
@@ -246,31 +233,35 @@ class Introspection:
         namespaces = await stored_namespaces(view)
         place = namespaces.locate(ctx.scope.path, ctx.fields["path"])
         namespaces.check_open(place.scope)
-        return place.scope, *_resolve(await self._visible_mounts(ctx, view, scope=place.scope), place.path)
+        return place.scope, *_resolve(await self._visible_mounts(ctx, view, place=place), place.path)
 
     async def _visible_mounts(
-        self, ctx: HandlerContext, view: StorageView, *, scope: Scope | None = None, listed: bool = False
+        self, ctx: HandlerContext, view: StorageView, *, place: NamespacePath | None = None, listed: bool = False
     ) -> Sequence[MountedEngine]:
         """Return a namespace's mounts that are visible to the caller, sorted by path.
 
-        scope: defaults to the request's namespace. listed: also include mounts with `listing_visibility=unauth`.
+        place: only those that contain this path, instead of all in the request's namespace.
+        listed: also include mounts with `listing_visibility=unauth`.
         """
         assert isinstance(view, Transaction)
-        scope = scope or ctx.scope
+        scope = ctx.scope if place is None else place.scope
         table = await mount_table(view, scope)
         mounts = sorted(self._mounted(table, scope), key=lambda mount: mount.path)
-        acl = await self._caller_acl(ctx, view)
-        if acl is None:
+        if place is not None:
+            mounts = [mount for mount in mounts if f"{place.path}/".startswith(mount.path)]
+        if (reach := await self._load_reach(ctx, view)) is None:
             return mounts
         base = scope.path.removeprefix(ctx.caller.scope.path)
-        return [mount for mount in mounts if acl.reaches(base + mount.path) or (listed and mount.listed)]
+        return [one async for one in paced(mounts) if (listed and one.listed) or await reach.includes(base + one.path)]
 
-    async def _caller_acl(self, ctx: HandlerContext, view: Transaction) -> Acl | None:
-        """Return the caller's compiled policies, or None for a root token."""
+    async def _load_reach(self, ctx: HandlerContext, view: Transaction) -> Reach | None:
+        """Return where the caller has access, or None for a root token."""
         caller = ctx.caller
         if ROOT_POLICY in caller.policies:
             return None
-        return await self._policies.acl(view, caller.scope, caller.policies, caller.facts)
+        holders = (caller, *(ceiling.caller for ceiling in caller.ceilings))
+        acls = [await self._policies.acl(view, caller.scope, one.policies, one.facts) for one in holders]
+        return Reach(self._services, view, caller.scope, acls)
 
 
 def _is_selected(mount_path: str, selected: str) -> bool:
@@ -280,9 +271,8 @@ def _is_selected(mount_path: str, selected: str) -> bool:
     return mount_path == selected
 
 
-def _resolve(seen: Sequence[MountedEngine], path: str) -> tuple[MountedEngine, str]:
-    """Return the visible mount with the longest matching prefix, and the rest of the path."""
-    matching = [mount for mount in seen if f"{path}/".startswith(mount.path)]
+def _resolve(matching: Sequence[MountedEngine], path: str) -> tuple[MountedEngine, str]:
+    """Return the longest of the visible mounts that contain a path, and the rest of the path."""
     if not matching:
         raise PermissionDenied("permission denied: no mount that is visible to the token serves this path")
     mount = max(matching, key=lambda mount: len(mount.path))

@@ -212,17 +212,27 @@ class Model(Gate):
         return {"capabilities": ["deny"] if is_overruled else sorted(found)}
 
     def seen(self, who: Token, space: Space) -> dict[str, set[str]]:
-        """The mounts in which a rule may match something."""
-        rules = self.rules(who)
-        patterns = {rule["path"] for rule in rules} - {rule["path"] for rule in rules if "deny" in rule["capabilities"]}
-        found = {
-            at
-            for at in space.mounts
-            if "root" in who.policies
-            or any(_reaches(pattern, space.path.removeprefix(who.space.path) + at) for pattern in patterns)
-        }
+        """The mounts in which a grant holds."""
+        found = {at for at in space.mounts if self._sees(who, space.path.removeprefix(who.space.path) + at)}
         methods = {at for at in found if at.startswith("auth/")}
         return {"secret": found - methods, "auth": {at.removeprefix("auth/") for at in methods}}
+
+    def _sees(self, who: Token, mount: str) -> bool:
+        """Return whether a token and its creators each have a grant in a mount that no denial overrules."""
+        if who.creator is not None and not self._sees(who.creator, mount):
+            return False
+        rules = [
+            {"path": rule["path"], "capabilities": ["deny"] if "deny" in rule["capabilities"] else ["read", "list"]}
+            for rule in self.rules(who)
+        ]
+        return "root" in who.policies or any(
+            naive_policy.allowed(
+                rules, path, "list" if path.endswith("/") else "read", {}, False, None, denials=self.denials(who)
+            )
+            for rule in rules
+            if "deny" not in rule["capabilities"]
+            for path in _examples_in(rule["path"], mount)
+        )
 
     # --- namespaces
 
@@ -359,6 +369,15 @@ class Model(Gate):
 
 def _widest(rule: dict[str, Any]) -> str:
     return rule["path"].replace("{{identity.entity.id}}", "+")
+
+
+def _examples_in(pattern: str, mount: str) -> list[str]:
+    """Return paths of a mount that a pattern matches, with a name that no pattern has in place of each wildcard."""
+    segments = pattern.replace("+", "?").split("/")
+    tails = ["/".join(segments[start:]) for start in range(len(segments))]
+    paths = [mount + tail.replace("*", end) for tail in (*tails, "*") for end in ("?", "?/?", "?/?/?/?/?")]
+    own = [] if pattern.endswith("*") else [mount.removesuffix("/")]
+    return [path for path in (*own, *paths) if naive_policy.matches(pattern, path)]
 
 
 def _reaches(pattern: str, mount: str) -> bool:

@@ -16,6 +16,7 @@ from holdfast.core.audit_search.cluster import ClusterSearch, Peers
 from holdfast.core.audit_search.messages import Result, ScanJob
 from holdfast.core.audit_search.node import NodeSearch, Scan
 from holdfast.core.audit_search.scanner import scan
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.proto.errors import HoldfastError
@@ -30,12 +31,13 @@ async def scan_inline(job: ScanJob) -> Result:
 class AuditedNode(CoreNode):
     """A node whose clock advances by a second after each request, so that entries have distinct times."""
 
-    def __init__(self, scanner: Scan, peers: Peers | None, **settings: Any) -> None:
+    def __init__(self, scanner: Scan, peers: Peers | None, system: Sequence[SystemMount] = (), **settings: Any) -> None:
         types = {"file": FileDevice()}
         self.devices = AuditDevices(types, node_id="node-1", runtime=Runtime(wall_clock=lambda: self.time))
         self.local_search = NodeSearch("node-1", types, self._begin, scanner, drain=self.devices.drain)
         search = ClusterSearch(self.local_search, peers)
-        super().__init__(audit=self.devices, audit_search=search, system=audit_mounts(self.devices), **settings)
+        mounts = (*audit_mounts(self.devices), *system)
+        super().__init__(audit=self.devices, audit_search=search, system=mounts, **settings)
 
     def _begin(self) -> Transaction:
         return Transaction(self.consensus, self.open_barrier())
@@ -80,10 +82,11 @@ async def audited_node(
     scanner: Scan = scan_inline,
     peers: Peers | None = None,
     methods: Sequence[Engine] = (),
+    system: Sequence[SystemMount] = (),
     **options: str,
 ) -> AsyncIterator[AuditedNode]:
     """Start a node whose file device, with these options, writes `audit.log` in a folder. None enables no device."""
-    node = await AuditedNode(scanner, peers, methods=methods).bootstrap()
+    node = await AuditedNode(scanner, peers, system, methods=methods).bootstrap()
     try:
         if folder is not None:
             await node.ask("update", "sys/audit/file", {"options": {"file_path": f"{folder}/audit.log", **options}})

@@ -7,13 +7,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.fakes.issuer import Issuer
 from support.node.audit_search import AuditedNode, audited_node, rule
+from support.node.kv import SavedSnapshots
 
+from holdfast.auth.jwt import JwtMethod
 from holdfast.core.access import draft_policy, path_access
 from holdfast.core.audit_search import scanner
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import Operation
 from holdfast.core.plugin.forms import Policies
+from holdfast.core.plugin.requester import Requester
 from holdfast.core.policy.store import BLOCKING_TEXT
+from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied
 from holdfast.server import plugins
 
@@ -459,3 +465,78 @@ async def test_a_tokens_report_names_the_policies_of_a_creator_that_limits_it(tm
         assert report["creator_policies"] == [["app", "default", "no-prod"]]
         report = await node.ask("update", "sys/access-analysis/token", {"accessor": creator["accessor"]})
         assert "creator_policies" not in report
+
+
+@pytest.mark.parametrize("inside", ["10.0.0.7:1", "[2001:db8::1]:1"])
+async def test_a_draft_allows_nothing_that_a_network_rule_denies(tmp_path: Path, inside: str) -> None:
+    async with audited_node(tmp_path) as node:
+        token = (await node.create_token("app"))["client_token"]
+        for name, address in (("office/a", inside), ("office/b", "203.0.113.9:1"), ("c", "203.0.113.9:1")):
+            await node.attempt("read", f"secret/data/{name}", token=token, remote_address=address)
+        office = {"path": "secret/data/office", "cidrs": "10.0.0.0/8,2001:db8::/32", "mode": "enforced"}
+        await node.ask("update", "sys/network-rules/rule/office", office, remote_address=inside)
+        effect = await node.analyze("policy", name="app", policy=rule("secret/*", "read"))
+        assert changes(effect) == {"read secret/data/office/a": "newly_allowed", "read secret/data/c": "newly_allowed"}
+
+
+async def test_a_draft_allows_nothing_that_a_resource_policy_denies(tmp_path: Path) -> None:
+    async with audited_node(tmp_path) as node:
+        await node.ask("update", "secret/data/a", SECRET)
+        statement = {"Effect": "Deny", "Action": "*", "Principal": {"AWS": "arn:aws:iam::1:user/ann"}}
+        await node.ask("update", "secret/resource-policy/a", {"policy": json.dumps({"Statement": statement})})
+        ann, bob = await log_in(node, "ann", "app"), await log_in(node, "bob", "app")
+        for auth in (ann, bob):
+            await node.attempt("read", "secret/data/a", token=auth["client_token"])
+        effect = await node.analyze("policy", name="app", policy=rule("secret/*", "read"))
+        assert [(one["entity_id"], one["change"]) for one in effect["changes"]] == [(bob["entity_id"], "newly_allowed")]
+
+
+@pytest.mark.parametrize("kind", ["direct", "delegated", "scheduled"])
+async def test_a_draft_applies_the_policies_of_a_lapsed_group(tmp_path: Path, kind: str) -> None:
+    issuer = Issuer()
+    system = kv_mounts(SavedSnapshots(), lambda *_: None)
+    async with audited_node(tmp_path, methods=[JwtMethod()], system=system) as node:
+        await node.write_policy("app", rule("secret/*", "read", "create", "update", "list"))
+        await node.write_policy("contractors", rule("secret/data/prod", "deny"))
+        await node.ask("update", "secret/data/a", SECRET)
+        await node.ask("update", "sys/auth/jwt")
+        await node.ask("update", "auth/jwt/config", {"jwt_validation_pubkeys": [issuer.pem()]})
+        role = {"role_type": "jwt", "user_claim": "sub", "bound_subject": "ann", "groups_claim": "groups"}
+        await node.ask("update", "auth/jwt/role/r", role | {"token_policies": "app"})
+        group = await node.ask("update", "identity/group", {"type": "external", "policies": "contractors"})
+        accessor = (await node.ask("read", "sys/auth"))["jwt/"]["accessor"]
+        alias = {"name": "external", "mount_accessor": accessor, "canonical_id": group["id"]}
+        alias_id = (await node.ask("update", "identity/group-alias", alias))["id"]
+        signed = issuer.token(sub="ann", exp=int(node.time) + 60, groups=["external"])
+        ann = await node.auth("auth/jwt/login", {"role": "r", "jwt": signed}, token="")
+        await node.ask("delete", f"identity/group-alias/id/{alias_id}")
+        if kind == "direct":
+            await node.ask("read", "secret/data/a", token=ann["client_token"])
+        elif kind == "delegated":
+            await node.ask(
+                "update", "sys/kv/copy", {"source": "secret/a", "destination": "secret/b"}, token=ann["client_token"]
+            )
+        else:
+            names = dict.fromkeys(("namespace", "remote_address", "accessor", "display_name"), "")
+            requester = Requester(namespace_uuid=ROOT.uuid, policies=("app",), entity_id=ann["entity_id"], **names)
+            await node.core.scheduled_requests.run(ROOT, requester, Operation.READ, "secret/data/a", {})
+            node.time += 1
+        effect = await node.analyze("policy", name="contractors", policy=rule("secret/data/a", "deny"))
+        assert changes(effect)["read secret/data/a"] == "newly_denied"
+
+
+async def test_a_tokens_report_omits_overruled_grants(tmp_path: Path) -> None:
+    async with audited_node(tmp_path) as node:
+        grants = rule("secret/data/shop/*", "read") + rule("auth/token/create", "update")
+        await node.write_policy("app", grants)
+        await node.write_policy("no-shop", rule("secret/shop/*", "deny"))
+        creator = await node.create_token("app", "no-shop")
+        child = await node.auth("auth/token/create", {"policies": ["app"]}, token=creator["client_token"])
+        await node.attempt("read", "secret/data/shop/db", token=child["client_token"])
+        for status in ("valid", "from_audit_log"):
+            for auth in (creator, child):
+                report = await node.analyze("token", accessor=auth["accessor"])
+                rules = {item["path"]: item["capabilities"] for item in report["rules"]}
+                assert (rules["secret/data/shop/*"], rules["auth/token/create"]) == (["deny"], ["update"])
+                assert (report["status"], report["mounts"]) == (status, ["auth/token/", "identity/", "sys/"])
+            await node.ask("update", "auth/token/revoke", {"token": creator["client_token"]})

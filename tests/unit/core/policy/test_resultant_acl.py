@@ -1,4 +1,4 @@
-"""`sys/internal/ui/resultant-acl` omits what a denial or the token's creator overrules."""
+"""`sys/internal/ui/resultant-acl` and the lists of mounts and namespaces omit what a denial or a creator overrules."""
 
 import pytest
 from support.node.audit_search import AuditedNode, audited_node, rule
@@ -53,3 +53,26 @@ async def test_the_rules_of_the_creator_limit_the_grants_and_add_none() -> None:
             "secret/data/a/x": "deny",
             "secret/data/b": "deny",
         }
+
+
+@pytest.mark.parametrize(
+    ("grant", "denial", "seen"),
+    [
+        ("*", "secret/*", {"team"}),
+        ("*", "team/*", {"secret"}),
+        ("*", "secret/data/*", {"secret", "team"}),
+        ("secret/data/a", "*", {"secret"}),
+        ("secret/data/shop/*", "secret/shop/*", set()),
+        ("+/data/*", "secret/*", {"team"}),
+    ],
+)
+async def test_overruled_grants_show_no_mount_or_namespace(grant: str, denial: str, seen: set[str]) -> None:
+    async with audited_node(None) as node:
+        await node.ask("update", "sys/namespaces/team")
+        await node.write_policy("app", rule(grant, "read") + rule("auth/token/create", "update"))
+        await node.write_policy("limit", rule(denial, "deny"))
+        creator = (await node.create_token("app", "limit"))["client_token"]
+        for token in (creator, await node.token_by("auth/token/create", {"policies": ["app"]}, token=creator)):
+            mounts = (await node.ask("read", "sys/internal/ui/mounts", token=token))["secret"]
+            namespaces = (await node.ask("read", "sys/internal/ui/namespaces", token=token))["keys"]
+            assert {name.rstrip("/") for name in (*mounts, *namespaces)} & {"secret", "team"} == seen
