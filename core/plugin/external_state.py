@@ -70,6 +70,8 @@ class RotatedRecords[R: Any]:
     adopt: Adopt[R] | None = None
     verify: Callable[[R, Deadline], Awaitable[None]] | None = None
     """Logs in with a record. Raises NothingDone or a HoldfastError."""
+    check_usable: Callable[[StorageView, R], Awaitable[None]] | None = None
+    """Raises FailedPrecondition if the mount may not call `verify`. The password is then stored without a test."""
     rotate: Callable[[HandlerContext, StorageView, str, R], Awaitable[None]] | None = None
     """Schedules an immediate rotation, if that does not need the account's current password."""
     served: ServedPassword[R] | None = None

@@ -5,7 +5,7 @@ from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.database.passwords import new_password
-from holdfast.engines.database.records import CONFIG, Config, connection
+from holdfast.engines.database.records import CONFIG, Config, check_plugin_allowed, connection
 
 
 class RootPassword:
@@ -13,7 +13,7 @@ class RootPassword:
 
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
-        self._rotation = RootRotation(CONFIG, Config, self._set, connections.verify)
+        self._rotation = RootRotation(CONFIG, Config, self._set, connections.verify, check_plugin_allowed)
         self.run_step = self._rotation.run_step
         self.adopt = self._rotation.adopt
         self.attention = self._rotation.attention()

@@ -69,6 +69,11 @@ class PasswordRepair:
             await declared.rotate(ctx, view, name, restored)
         if declared.served is not None:
             return await self._confirm_or_rotate(ctx, txn, restored, newer)
+        if declared.check_usable is not None:
+            try:
+                await declared.check_usable(view, await self._stored(txn))
+            except FailedPrecondition as error:
+                return await self._conclude(txn, error, "its last known password is stored")
         if declared.verify is not None:
             async with self._calling():
                 await declared.verify(await self._stored(txn), Deadline(_TIMEOUT_S))

@@ -271,12 +271,14 @@ class RootRotation[R: Any]:
         one is not: logins tell which of its passwords to keep.
     set: sets the account's password; must be idempotent.
     verify: logs in with a record.
+    check_usable: raises FailedPrecondition if the mount may not call either. A pending rotation then waits.
     """
 
     folder: str
     kind: type[R]
     set: Callable[[R, str, Deadline], Awaitable[None]]
     verify: Callable[[R, Deadline], Awaitable[None]]
+    check_usable: Callable[[StorageView, R], Awaitable[None]] | None = None
 
     async def begin(self, ctx: HandlerContext, view: StorageView, name: str, config: R, password: str) -> Response:
         """Store the new password and return the side effect that sets it."""
@@ -347,6 +349,7 @@ class RootRotation[R: Any]:
             login_fields=fields,
             adopt=adopt,
             verify=self.verify,
+            check_usable=self.check_usable,
         )
 
     def _subject(self, name: str, api_path: str) -> Subject:
@@ -376,6 +379,8 @@ class RootRotation[R: Any]:
         until = Deadline(SIDE_EFFECT_S / 2)
 
         async def finish() -> None:
+            if self.check_usable is not None:
+                await self.check_usable(view, config)
             if not await intents.is_restored(view, path):
                 await self.set(config, config.next_password, until)
                 self._end(view, path, config, config.next_password)

@@ -9,7 +9,7 @@ from holdfast.core.plugin_host import catalog
 from holdfast.core.plugin_host.plugin_host import PluginHost, Settings
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.database.engine import DatabaseEngine
-from holdfast.proto.errors import FailedPrecondition
+from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
 
 def create_host(directory):
@@ -48,6 +48,34 @@ async def test_plugin_of_an_unlisted_namespace_only_revokes(tmp_path):
         assert database.dynamic_users
         await node.ask("update", "team/sys/leases/revoke", {**lease, "sync": True})
         assert not database.dynamic_users
+    finally:
+        await host.stop()
+
+
+async def test_a_pending_root_rotation_waits_until_the_namespace_is_listed(tmp_path):
+    host, database = create_host(tmp_path / "plugins"), plugins.FileDatabase(tmp_path / "users")
+    engine = DatabaseEngine(Connections(host=host))
+    node = CoreNode(engines=[engine])
+
+    async def run_due_work():
+        node.time += 3600
+        work = node.periodic_work(engine)
+        while await work.step():
+            pass
+
+    try:
+        await node.bootstrap()
+        await node.ask("update", "sys/namespaces/team")
+        await node.ask("update", "team/sys/mounts/db", {"type": "database"})
+        with cloud_identity_for("team"):
+            await node.ask("update", "team/db/config/c", {"plugin_name": plugins.DATABASE, **database.details})
+            with database.failing("update"), pytest.raises(HoldfastError):
+                await node.ask("update", "team/db/rotate-root/c")
+        await run_due_work()
+        assert database.users["admin"]["password"] == database.ROOT_PASSWORD
+        with cloud_identity_for("team"):
+            await run_due_work()
+        assert database.users["admin"]["password"] != database.ROOT_PASSWORD
     finally:
         await host.stop()
 

@@ -20,7 +20,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin.side_effects import Deadline, LoginRejected
 from holdfast.core.plugin.walking import walk
 from holdfast.core.recovery.restore import engine
-from holdfast.engines.database import DatabaseEngine
+from holdfast.engines.database import DatabaseEngine, rotate_root
 from holdfast.engines.database.driver import Target
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied
@@ -751,3 +751,18 @@ def test_token_sees_only_what_it_may_list_and_needs_sudo_to_repair() -> None:
             await site.write(f"{REPAIR}/dismiss", ids=["uncompared"])
 
     run(test)
+
+
+def test_root_password_is_stored_without_a_login_if_its_plugin_may_not_run() -> None:
+    check = mock.AsyncMock()
+
+    async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
+        await site.write("db/rotate-root/main")
+        await restore(site, snapshot)
+        check.side_effect = FailedPrecondition("not allowed here")
+        with mock.patch.object(servers, "_log_in", side_effect=AssertionError):
+            assert "not allowed here" in str(await repair(site))
+        await issue(site)
+
+    with mock.patch.object(rotate_root, "check_plugin_allowed", check):
+        run(test)
