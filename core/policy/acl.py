@@ -18,7 +18,7 @@ from typing import Any, Protocol
 import msgspec
 
 from holdfast.common.policy_denials import is_exception, on_data_route, protects_secret, reads_keys
-from holdfast.common.policy_patterns import lowercase_below, overlaps, priority
+from holdfast.common.policy_patterns import lowercase_below, priority
 from holdfast.core.identity_templates import Subject, UnresolvedPattern, UnsafePattern
 from holdfast.core.plugin.fields import Field
 from holdfast.core.policy.conditions import DETAILS, Conditions, Factor, UnmetCondition
@@ -410,13 +410,6 @@ class Acl:
             for compiled in (self._parts, self._unresolved)
         )
         return self._with_rules(parts, unresolved, self._ceiling and self._ceiling._fold(depth))  # noqa: SLF001
-
-    def reaches(self, prefix: str) -> bool:
-        """Return whether a non-deny rule can match a path at or below a prefix that ends in "/"."""
-        return any(
-            Capability.DENY not in granted.capabilities and overlaps(pattern, prefix)
-            for pattern, granted in self.merged_rules().items()
-        )
 
     def first_segments(self) -> frozenset[str] | None:
         """Return the segments with which a granted path can begin, or None if a pattern has a wildcard there."""
