@@ -82,7 +82,7 @@ class RedisDriver:
     def lacks_tls_mode(self, config: Config) -> bool:
         server = _parse_server(config)
         # Terraform's provider omits tls=false, so insecure_tls=true also accepts an unverified server.
-        return not ("tls" in config.settings or server.insecure_tls or is_loopback(server.host))
+        return not (config.settings.get("tls", "") != "" or server.insecure_tls or is_loopback(server.host))
 
     def risks(self, config: Config) -> list[Risk]:
         server = _parse_server(config)

@@ -60,3 +60,5 @@ async def test_a_remote_redis_needs_a_mode(mode: dict[str, bool]) -> None:
     for name in ("new", "local", "stored"):
         with pytest.raises(InvalidArgument, match="names no TLS mode"):
             await node.ask("update", f"database/config/{name}", {**local, "host": "other.example"})
+    with pytest.raises(InvalidArgument, match="names no TLS mode"):
+        await node.ask("update", "database/config/empty", {**remote, "tls": ""})
