@@ -515,7 +515,7 @@ class Admission:
     async def _admit_delegated(self, token: AuthenticatedToken, call: Call, txn: Transaction) -> Admitted:
         """Route and authorize a request that a handler makes for its caller."""
         target = await self.locate(call, txn)
-        call.trail.record_caller(Session(token, None).describe)
+        record_caller(call, token)
         return await self.route(target, token)
 
     async def resume(self, call: Call, txn: Transaction, waiting: PendingRequest) -> Admitted:
@@ -649,6 +649,11 @@ def _with_sudo(context: HandlerContext) -> HandlerContext:
 
 def _renews_by_plugin(request: Request, token: AuthenticatedToken) -> bool:
     return PLUGIN_AUTH in token.entry.renewal_data and request.path.endswith("token/renew-self")
+
+
+def record_caller(call: Call, token: AuthenticatedToken) -> None:
+    """Describe the caller in the audit entries of a located request that is made on its behalf."""
+    call.trail.record_caller(Session(token, None).describe)
 
 
 def _needs_no_token(target: Target) -> bool:

@@ -8,11 +8,10 @@ from holdfast.core.identity import with_identity
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pipeline.admission import Admission
+from holdfast.core.pipeline.admission import Admission, record_caller
 from holdfast.core.pipeline.call import Call, CallKind
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.plugin.requester import Requester
-from holdfast.core.reads.decision_cache import Session
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.core.tokens.entries import TokenEntry
@@ -45,7 +44,7 @@ class ScheduledRequests:
             call.trail.token = token.entry
             token = await with_identity(txn, token)
             call.trail.identity_policies = token.caller.identity_policies
-            call.trail.record_caller(Session(token, None).describe)
+            record_caller(call, token)
             response = await self.admission.run_subrequest(target, token, request, NamespacePath(scope, path))
             await call.trail.decision()
             return response
