@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from support.account_histories.deployments import Served
 from support.account_histories.history import History, Step
-from support.processes.running import Running
+from support.processes.running import Running, reset_cluster
 from support.seeds import select_seeds
 from support.servers.postgres import postgres
 from support.virtual.owner_logins import METHODS
@@ -28,6 +28,7 @@ async def run_history(running: Running, folder: Path, seed: int, steps: Sequence
             await History(deployment, APPROLE, seed).run(steps)
         finally:  # its leases can be revoked only while PostgreSQL runs
             await deployment.request(0, "delete", "sys/mounts/database")
+            reset_cluster(running)  # the next history uses the same paths and names
 
 
 async def test_replaced_user_keeps_the_entity_and_an_apply_undoes_no_removal(running: Running, tmp_path: Path) -> None:
