@@ -329,6 +329,10 @@ class Agent:
         if not (self._exits_when_complete and is_complete):
             return None
         self._commands.finish()  # without further requests, whose failure would keep the agent from exiting
+        # The injector gives its init container the sidecar's commands, which may signal a program that has not started.
+        if self._commands.has_failed and not self._environment.get("KUBERNETES_SERVICE_HOST"):
+            log.error("all files are written, but a template's command failed: correct it, and run it yourself")
+            return 1
         return 0
 
     @property

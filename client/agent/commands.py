@@ -27,6 +27,7 @@ class Commands:
         self._waiting: dict[str, TemplateSettings] = {}
         self._running: dict[str, Future[bool]] = {}
         self._specs: dict[str, TemplateSettings] = {}
+        self._failed: set[str] = set()
 
     @property
     def can_start(self) -> bool:
@@ -37,6 +38,11 @@ class Commands:
     def is_idle(self) -> bool:
         """Whether no command is waiting or running."""
         return not (self._waiting or self._running)
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the last collected run of any command failed."""
+        return bool(self._failed)
 
     def add(self, spec: TemplateSettings) -> None:
         """Note that a template's file has changed."""
@@ -57,14 +63,16 @@ class Commands:
     def collect(self) -> list[TemplateSettings]:
         """Return the templates whose commands have failed since the last call."""
         ended = [command for command, result in self._running.items() if result.done()]
-        return [self._specs[command] for command in ended if not self._running.pop(command).result()]
+        failed = [command for command in ended if not self._running.pop(command).result()]
+        self._failed = self._failed.difference(ended).union(failed)
+        return [self._specs[command] for command in failed]
 
     def finish(self) -> None:
         """Run all remaining commands. The next agent would not, because it finds their files unchanged."""
         while not self.is_idle:
             self.start()
             wait(self._running.values())
-            self._running.clear()
+            self.collect()
 
 
 def _run_after(previous: Future[bool] | None, spec: TemplateSettings, environment: Mapping[str, str]) -> bool:

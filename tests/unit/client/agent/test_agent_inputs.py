@@ -402,6 +402,18 @@ def test_exit_after_auth_sends_no_request_once_the_files_are_written(tmp_path: P
     assert (tmp_path / "ran").exists()
 
 
+@pytest.mark.parametrize(("environment", "code"), [({}, 1), ({"KUBERNETES_SERVICE_HOST": "api.invalid"}, 0)])
+def test_exit_after_auth_reports_a_failed_command_except_in_a_pod(
+    tmp_path: Path, environment: dict[str, str], code: int
+) -> None:
+    commands = {"a": "exit 3", "b": f"touch {tmp_path}/ran"}
+    templates = [passwords(tmp_path / name, "static", command=command) for name, command in commands.items()]
+    agent = Cluster(**{"db/static": static("s")}).agent(*templates, exit_after_auth=True)
+    agent._environment = environment
+    assert settle(agent, "commands") == code
+    assert sorted(os.listdir(tmp_path)) == ["a", "b", "ran"]
+
+
 @pytest.mark.parametrize("step", ["file", "sink", "wrapping", "certificate"])
 def test_stalled_step_delays_no_renewal_and_is_reported(tmp_path: Path, step: str) -> None:
     answers = {"db/up": lease(90), RENEW: lease(90), RENEW_SELF: token(90), "sys/wrapping/wrap": static("")}
