@@ -104,11 +104,11 @@ def translate_with_route(failure: RpcFailure, address: str, route: Route) -> Fai
     """Like `translate`, and name the proxy in a failure that it may have caused."""
     translated = translate(failure, address)
     error = translated.error
-    if not route.source or not isinstance(error, errors.Unavailable) or _from_details(failure) is not None:
+    if route.server is None or not isinstance(error, errors.Unavailable) or _from_details(failure) is not None:
         return translated
     message = error.message
     is_unreached = failure.code() is grpc.StatusCode.UNAVAILABLE and not translated.may_have_applied
-    if route.server is not None and is_unreached and not isinstance(error, TlsFailed):
+    if is_unreached and not isinstance(error, TlsFailed):
         cause = (failure.details() or "").rpartition("last error: ")[2]
         message = f"{address} could not be reached through a proxy ({cause}). Check the proxy, or connect without it."
     return replace(translated, error=type(error)(f"{message} {route.describe()}", details=error.details))

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from holdfast.client.local_errors import LocalError
 from holdfast.common.proxy import Proxy, ProxyServer, from_environment, is_exempt, parse_exclusions
 
 _VARIABLES = {
@@ -18,19 +19,20 @@ class Route(NamedTuple):
     """How to reach one server."""
 
     source: str = ""
-    """The variable that names a proxy for it. If its URL is unusable, the connection is direct."""
+    """The variable that names a proxy for it."""
     proxy: Proxy | None = None
     server: ProxyServer | None = None
 
     def describe(self) -> str:
         """Return a sentence about the proxy for a connection error, or "". It has no credentials."""
-        if self.server is not None:
-            return f"The proxy {self.server.address} is set by {self.source}."
-        return self.source and f"{self.source} is ignored, because it is not http://[USER:PASSWORD@]HOST:PORT."
+        return "" if self.server is None else f"The proxy {self.server.address} is set by {self.source}."
 
 
 def find_route(url: str, proxy_url: str = "", environment: Mapping[str, str] = os.environ) -> Route:
-    """Return the route to a URL's server. proxy_url: overrides all variables, including the exclusions."""
+    """Return the route to a URL's server. proxy_url: overrides all variables, including the exclusions.
+
+    Raises LocalError if the server's proxy is unusable, because a direct connection would leave the intended network.
+    """
     try:
         parts = urlsplit(url)
     except ValueError:  # connecting reports it
@@ -45,8 +47,12 @@ def find_route(url: str, proxy_url: str = "", environment: Mapping[str, str] = o
         return Route()
     try:
         proxy = from_environment({f"{parts.scheme}_proxy": proxy_url})
-    except ValueError:  # a variable that is meant for other programs must not stop this one
-        return Route(source)
+    except ValueError:
+        remedy = f"add {host} to NO_PROXY" if source in _VARIABLES[parts.scheme] else "unset it"
+        raise LocalError(
+            f"{source} must be http://[USER:PASSWORD@]HOST:PORT: SOCKS and https:// proxies are not supported."
+            f" To connect directly, {remedy}."
+        ) from None
     return Route(source, proxy, proxy.server_for(parts.scheme, host) if proxy else None)
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from holdfast.client.local_errors import LocalError
 from holdfast.client.transport.proxies import find_route
 
 URL = "https://vault.corp.invalid:8200"
@@ -42,11 +43,16 @@ def test_local_hosts_never_use_a_proxy(host: str) -> None:
     assert find_route(f"https://{host}:8200", PROXY, {"HTTPS_PROXY": PROXY}).server is None
 
 
-def test_unusable_url_is_ignored_and_named() -> None:
-    unusable = "socks5://user:secret@proxy.invalid:1"
-    route = find_route(URL, "", {"HTTPS_PROXY": unusable})
-    assert route.server is None
-    assert "HTTPS_PROXY is ignored" in route.describe()
+@pytest.mark.parametrize("scheme", ["socks5", "https"])
+def test_unusable_url_is_rejected_only_where_it_applies(scheme: str) -> None:
+    unusable = f"{scheme}://user:secret@proxy.invalid:1"
+    with pytest.raises(LocalError, match=r"HTTPS_PROXY must be .* add vault.corp.invalid to NO_PROXY") as raised:
+        find_route(URL, "", {"HTTPS_PROXY": unusable})
+    assert "secret" not in str(raised.value)
+    with pytest.raises(LocalError, match=r"VAULT_PROXY_ADDR must be .* unset it"):
+        find_route(URL, unusable, {})
+    assert find_route(URL, "", {"HTTPS_PROXY": unusable, "NO_PROXY": "corp.invalid"}).server is None
+    assert find_route("https://localhost:8200", unusable, {}).server is None
     assert find_route(URL, "", {"HTTPS_PROXY": PROXY, "HTTP_PROXY": unusable}).server
 
 
@@ -56,4 +62,5 @@ def test_letter_case_of_the_scheme_and_a_path_are_ignored(url: str) -> None:
 
 
 def test_slash_in_a_password_does_not_make_the_user_a_host() -> None:
-    assert find_route(URL, "http://user:12/34@proxy.invalid:3128", {}).server is None
+    with pytest.raises(LocalError):
+        find_route(URL, "http://user:12/34@proxy.invalid:3128", {})
