@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import padding
 
 from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Response, StorageView, Text
 from holdfast.core.plugin.fields import NotNull
-from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm, InHsm
 from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER, UNDECODABLE, UNSUITABLE_KEY
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.transit import backup_format as backup
@@ -67,7 +67,7 @@ IMPORT = {
     "allow_rotation": Boolean("Allow rotating the imported key in Holdfast.", default=False),
     "auto_rotate_period": AUTO_ROTATE,
     "context": CONTEXT,
-    "hsm": Boolean("Store the key in the HSM, which it never leaves.", default=False),
+    "hsm": InHsm("Store the key in the HSM, which it never leaves.", default=False),
 }
 IMPORT_VERSION = {
     **_MATERIAL,

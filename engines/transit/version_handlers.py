@@ -4,9 +4,9 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Response, StorageView
+from holdfast.core.plugin import Base64, HandlerContext, Integer, Response, StorageView
 from holdfast.core.plugin.helpers.crypto import key_attributes as attributes
-from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm, InHsm
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
 from holdfast.core.plugin.names import PAGING, Limit, names_in, paced
 from holdfast.engines.transit import effects, store
@@ -25,7 +25,7 @@ CREATE = {
     "private_key": Base64(
         "A key to import: PKCS #8 in DER, or the bytes of a symmetric key.", bytes_max=16 * 1024, secret=True
     ),
-    "hsm": Boolean("Generate or import the key in the HSM. All its versions stay there."),
+    "hsm": InHsm("Generate or import the key in the HSM. All its versions stay there."),
     **attributes.MEMBERS,
 }
 UPDATE = attributes.MEMBERS

@@ -152,7 +152,7 @@ def _key(key: KeyProperties) -> dict[str, Any]:
             "kty must be RSA or EC, optionally with -HSM, and crv must be P-256, P-384 or P-521", field="key_props"
         )
     bits = key.key_size if kty == "RSA" else int((key.crv or f"P-{key.key_size or 256}")[2:])
-    return {"key_type": kty.lower(), "key_bits": bits, "hsm": key.kty and kty != key.kty}
+    return {"key_type": kty.lower(), "key_bits": bits, "hsm": None if key.kty is None else key.kty.endswith("-HSM")}
 
 
 def _names(names: Names | None) -> dict[str, Any]:

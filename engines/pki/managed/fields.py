@@ -8,6 +8,7 @@ import msgspec
 
 from holdfast.core.plugin import Boolean, Field, IfEmpty, Integer, Text, Texts
 from holdfast.core.plugin.forms import Metadata
+from holdfast.core.plugin.helpers.crypto.hsm import InHsm
 from holdfast.core.plugin.helpers.soft_delete import Rules
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.helpers.version_ids import id_of
@@ -45,7 +46,7 @@ POLICY: Mapping[str, Field] = {
     "key_bits": Integer("The key size in bits. 0 selects the default for the key type.", maximum=BITS_MAX),
     "reuse_key": Boolean("Reuse the key for the next version."),
     "exportable": Boolean("Allow reading the private key with the certificate."),
-    "hsm": Boolean("Generate the key in the HSM, which it never leaves."),
+    "hsm": InHsm("Generate the key in the HSM, which it never leaves."),
     "content_type": Text(
         "The format in which the certificate and its key are returned.", choices=(PEM, PKCS12), default=None
     ),

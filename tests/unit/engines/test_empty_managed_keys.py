@@ -44,3 +44,10 @@ async def test_transit_rejects_a_managed_key(name: str) -> None:
         await node.ask("update", "transit/keys/app", {name: "signing"})
     with pytest.raises(NotFound):
         await node.ask("read", "transit/keys/app")
+
+
+@pytest.mark.parametrize("path", ["transit/versions/a", "transit/keys/a/import", "pki/managed/certificates/a"])
+async def test_empty_hsm_parameter_is_rejected(path: str) -> None:
+    node = await new_node()
+    with pytest.raises(InvalidArgument, match="hsm is empty"):
+        await node.ask("update", path, {"hsm": ""})

@@ -15,10 +15,11 @@ from cryptography.hazmat.primitives import serialization
 
 from holdfast.cluster.hsm.messages import OWN_LABEL_PREFIX
 from holdfast.common.clock import is_ahead
+from holdfast.core.plugin.fields import Boolean
 from holdfast.core.plugin.internal.context import StorageView
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.proto.errors import HoldfastError, Unavailable, Unimplemented
+from holdfast.proto.errors import HoldfastError, InvalidArgument, Unavailable, Unimplemented
 
 LEFTOVER = "hsm-leftover"
 
@@ -28,6 +29,15 @@ TAKEN_S = 120
 ID_BYTES = 16
 
 log = structlog.stdlib.get_logger(__name__)
+
+
+class InHsm(Boolean):
+    """The parameter `hsm`. It rejects "", so that an empty variable does not put a key into storage."""
+
+    def read(self, value: Any, name: str) -> Any:
+        if value == "":
+            raise InvalidArgument(f"{name} is empty: send true for a key in the HSM, or false", field=name)
+        return super().read(value, name)
 
 
 class Hsm(Protocol):
