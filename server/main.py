@@ -367,8 +367,6 @@ def main() -> NoReturn:
     """Run the command. Exit codes: 0 after a requested stop, 1 for a startup or usage error, 70 for a fatal error."""
     gc.set_threshold(500_000)  # imports create many objects, none of them garbage; a started node sets its own
     standard_output.ensure_buffered()
-    from holdfast.server.config import ConfigError
-
     # Accept long options with a single dash, as `holdfast` does.
     arguments = [f"-{argument}" if re.match("-[a-z]{2}", argument) else argument for argument in sys.argv[1:]]
     try:
@@ -379,11 +377,14 @@ def main() -> NoReturn:
     except click.ClickException as error:
         error.show()
         sys.exit(EXIT_ERROR)
-    except (ConfigError, HoldfastError) as error:
+    except Exception as error:
         import logging
 
         from holdfast.common.systemd import is_journal, with_priority
+        from holdfast.server.config import ConfigError
 
+        if not isinstance(error, ConfigError | HoldfastError):
+            raise
         text = f"holdfastd: {error}"
         click.echo(with_priority(text, logging.ERROR) if is_journal(sys.stderr) else text, err=True)
         sys.exit(EXIT_FATAL if isinstance(error, Fatal) else EXIT_ERROR)

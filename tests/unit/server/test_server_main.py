@@ -24,7 +24,7 @@ def test_version_flag_prints_only_version() -> None:
 
 
 def test_a_configuration_is_read_without_the_engines() -> None:
-    """Every `holdfastd` command imports the configuration schema. Modules are counted because timings vary."""
+    """Most `holdfastd` commands import the configuration schema. Modules are counted because timings vary."""
     told = "import sys, holdfast.server.config; print(*sys.modules)"
     ran = subprocess.run([sys.executable, "-c", told], capture_output=True, text=True, check=True)
     modules = set(ran.stdout.split())
@@ -110,3 +110,12 @@ def test_certificate_generation_and_config_validation_succeed(tmp_path: Path) ->
     result = holdfastd("--config", str(config), "--check-config")
     assert result.code == 1
     assert "log.level" in result.err
+
+
+def test_command_without_a_configuration_does_not_import_its_schema(tmp_path: Path) -> None:
+    told = "import atexit, sys; atexit.register(lambda: print(*sys.modules)); "
+    told += "from holdfast.server.main import main; main()"
+    command = [sys.executable, "-c", told, "certs", "create-ca", str(tmp_path)]
+    modules = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
+    assert "holdfast.server.certificates.pki" in modules
+    assert "holdfast.server.config" not in modules
