@@ -96,8 +96,7 @@ def describe_stray_slash(name: str, value: str, *, instead_of_nothing: str) -> t
 
 
 def _check_mount(app: App, mount: str) -> None:
-    is_usual_in_vault = app.vault_name and mount.strip("/") and not has_stray_slash(mount.removesuffix("/"))
-    if has_stray_slash(mount) and not is_usual_in_vault:  # as `secrets list` prints it: kv/
+    if has_stray_slash(mount):
         from holdfast.client.cli.doubtful import Reaction, report_doubtful
 
         problem, advice = describe_stray_slash("-mount", mount, instead_of_nothing="omit -mount")

@@ -244,17 +244,18 @@ def test_vault_command_keeps_the_usual_spellings(site: Site) -> None:
         document = directory / f"exported-{len(namespace)}.json"
         for line, code in (  # the commands that Vault lacks
             ("kv copy own/a own/app/b", 0),
-            ("kv copy -mount=own/ a c", 0),
-            ("kv copy -recursive -mount=own/ app copied", 0),
-            ("kv move -recursive -mount=own/ copied moved", 0),
+            ("kv copy -mount=own a c", 0),
+            ("kv copy -recursive -mount=own app copied", 0),
+            ("kv move -recursive -mount=own copied moved", 0),
             ("kv search own/ b", 0),
-            ("kv search -mount=own/ app/ b", 0),
+            ("kv search -mount=own app/ b", 0),
             (f"kv export own/app/ {document}", 0),
-            (f"kv import -yes -mount=own/ imported {document}", 0),
+            (f"kv import -yes -mount=own imported {document}", 0),
             (f"kv import -yes own/ {document}", 1),
             (f"kv import -yes -mount=/ own/other {document}", 1),
             (f"kv import -yes -mount=own// other {document}", 1),
             ("kv move -recursive own/app/ own/other", 1),
+            ("kv move -recursive -mount=own/ app other", 1),
         ):
             ended = run_as_vault(environment, directory, *line.split())
             assert ended.code == code, (namespace, line, ended)
