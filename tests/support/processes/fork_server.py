@@ -240,7 +240,7 @@ def _serve(client: socket.socket) -> dict[str, Any] | None:
 
 
 def _main() -> None:
-    for module in ("node", "certificates.pki"):
+    for module in ("node", "lifecycle", "config_file", "configuration.preflight", "certificates.pki"):
         importlib.import_module(f"holdfast.server.{module}")
 
     signal.signal(signal.SIGINT, signal.default_int_handler)
