@@ -109,7 +109,12 @@ MUTANTS = (
     Mutant(
         "permissions_generated_a_child_sheds_its_creators_denials",
         "a token reads what it is denied by creating a child without the denying policy",
-        Edit("core/tokens/creation.py", "create_token", "grant.is_delegated", "False"),
+        Edit(
+            "core/tokens/creation.py",
+            "create_token",
+            "await inherit_ceilings(ctx, tree, entry, find_restricting)",
+            "entry",
+        ),
         _GENERATED,
     ),
     Mutant(
