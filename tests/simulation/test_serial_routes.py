@@ -17,6 +17,7 @@ SERIAL = {
     "update auth/*/login/*": "parallel guesses must count towards the lockout like sequential ones",
     "update */tidy*": "copies would delete the same records",
     "update identity/entity/batch-delete": "copies would delete the same records",
+    "update auth/m/role/*/destroy": "copies would delete the same secret ID",
     "update m/issuers/import/*": "issuers and keys are unique",
     "update m/config/ca": "issuers and keys are unique",
     "update */reload/*": "it replaces a running process or connection",
