@@ -2,7 +2,6 @@
 coroutine test."""
 
 import asyncio
-import functools
 import inspect
 import os
 import signal
@@ -11,7 +10,6 @@ from collections.abc import Coroutine, Iterator
 from typing import Any
 
 import pytest
-from botocore.loaders import JSONFileLoader
 from hypothesis import settings
 from support.pytest_plugins.cheap_secrets import hash_quickly, keys_made_before
 from support.pytest_plugins.examples import USUALLY, depend_on_the_test_alone
@@ -63,9 +61,6 @@ local_node.PORTS = range(12_000, local_node.PORTS.start)[
 AuditBroker.__init__.__kwdefaults__["deadline_s"] = 60.0
 
 hash_quickly()
-
-# Each session of the AWS SDK would parse several megabytes of the same service descriptions.
-JSONFileLoader.load_file = staticmethod(functools.cache(JSONFileLoader().load_file))
 
 # Without credentials, the AWS SDK in this process and in its nodes would ask the machine's metadata service for some.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
