@@ -62,6 +62,7 @@ def test_only_commands_about_one_node_read_the_seal_status_of_the_first_address(
         "api_operators.py",
         "cli/operator/raft.py",
         "cli/commands/status.py",
+        "cli/login/commands.py",  # it reads only the node's version
         "demo.py",
         "local/cluster.py",
     }

@@ -14,7 +14,7 @@ def test_changed_policies_and_mounts_are_named(namespace: str, tree: str, id_: s
     bao.put("core/namespaces/u1", {"id": "Aa1", "uuid": "u1", "path": "team/"})
     bao.put("namespaces/u1/core/namespaces/u2", {"id": "Bb2", "uuid": "u2", "path": "team/web/"})
     bao.put("core/mounts/m", {"path": "kv/", "type": "kv", "uuid": "m", "accessor": "m", "namespace_id": "root"})
-    mounts = {name: {"type": "kv", "options": {"version": "2"}} for name in ("c", "short", "kept", "clean")}
+    mounts = {name: {"type": "kv", "options": {"version": "2"}} for name in ("c", "short", "kept", "keys", "clean")}
     for name, entry in (mounts | {"aws": {"type": "aws"}}).items():
         names = {"path": f"{name}/", "uuid": name, "backend_aware_uuid": name, "accessor": name, "namespace_id": id_}
         bao.put(f"{tree}core/mounts/{name}", entry | names)

@@ -130,7 +130,7 @@ async def test_csr_cannot_replace_an_allowed_and_required_common_name() -> None:
         ({"allowed_parameters": {"csr": [], "ttl": []}}, {}, []),
         ({"allowed_parameters": {"user_ids": ["device-*"], "*": []}}, {}, ["device-7"]),
         (
-            {"required_parameters": ["user_ids"], "allowed_parameters": {"user_ids": ["device-*"], "*": []}},
+            {"required_parameters": ["user_ids"], "allowed_parameters": {"user_ids": ["device-*", []], "*": []}},
             {"user_ids": []},
             ["device-7"],
         ),
