@@ -85,6 +85,10 @@ async def test_objects_of_a_periodic_step_share_no_result(method: str) -> None:
     assert engine.results == [[0, 1, 2, 3]]
 
 
+DISCARD_THEIR_SECRET = {"kill_sessions_as_user"}
+"""These functions use a random value once, and neither return nor store it."""
+
+
 def name_of(node: ast.AST) -> str:
     return (getattr(node, "attr", "") or getattr(node, "id", "")).lstrip("_")
 
@@ -99,7 +103,7 @@ def find_memoized_generators(sources: dict[Path, str]) -> list[str]:
     callees = [
         (node.name.lstrip("_"), {name_of(call.func) for call in ast.walk(node) if isinstance(call, ast.Call)})
         for _, node in nodes
-        if isinstance(node, ast.FunctionDef)
+        if isinstance(node, ast.FunctionDef) and node.name not in DISCARD_THEIR_SECRET
     ]
     random = {"generate", "generate_key", "generate_private_key", "urandom", "token_bytes", "token_urlsafe"}
     while found := {name for name, called in callees if called & random} - random:

@@ -125,7 +125,7 @@ async def test_rebuilt_connections_have_the_findings_of_the_stored_ones() -> Non
     url = "postgresql://{{username}}:{{password}}@db.invalid/a?sslmode="
     for mode in ("disable", "verify-full"):
         await node.ask("update", f"m/config/{mode}", CONNECTIONS["postgresql"] | {"connection_url": url + mode})
-    for name, tls in (("plain", {}), ("tls", {"tls": True, "ca_cert": Authority().pem})):
+    for name, tls in (("plain", {"tls": False}), ("tls", {"tls": True, "ca_cert": Authority().pem})):
         await node.ask("update", f"m/config/{name}", CONNECTIONS["valkey"] | {"host": "db.invalid", **tls})
     result, _ = await review(node, path, "database")
     stored = (await node.ask("read", "sys/diagnostics"))["findings"]
