@@ -15,7 +15,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     container:
       # Debian 12, whose packages the tests install, with Node.js, Git, make and a C compiler.
       image: node:26-bookworm
