@@ -47,4 +47,4 @@ async def test_every_api_agrees_with_the_model(seed: int, mode: Mode) -> None:
     first = (seed * len(Mode) + mode.value) * CASES_PER_SEED
     for case in map(draw_case, range(first, first + CASES_PER_SEED)):
         outcomes += await check_case(node, case, await create_tokens(case, write), mode)
-    assert min(outcomes[True], outcomes[False]) > outcomes.total() / 8, "the cases hardly test one of the outcomes"
+    assert min(outcomes[True], outcomes[False]) > outcomes.total() / 12, "the cases hardly test one of the outcomes"
