@@ -6,6 +6,7 @@ export * from "./Display";
 export * from "./Form";
 export * from "./Icon";
 export * from "./Page";
+export * from "./Person";
 export * from "./Secret";
 export * from "./States";
 export * from "./Table";

@@ -21,6 +21,7 @@ import {
   OpenByName,
   Page,
   PolicyLinks,
+  RemovedBadge,
   SearchField,
   Table,
   Tabs,
@@ -31,7 +32,6 @@ import {
 import { matchesFilter } from "../../lib/text";
 import { GeneratedForm, requireAbsent } from "../generated/ObjectForm";
 import { Aliases, Members } from "./Relations";
-import { RemovedBadge } from "./RemovedBadge";
 import {
   findId,
   type IdentityKind,
@@ -96,7 +96,7 @@ export function PrincipalList({ kind }: { kind: IdentityKind }) {
                       <Link class="wrap" to={`${screen}/${row.id}`}>
                         {labelOf(row)}
                       </Link>
-                      <RemovedBadge entity={row} />
+                      <RemovedBadge person={row} />
                     </>
                   ),
                 },
@@ -193,7 +193,7 @@ export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) 
   );
   const badges = (
     <>
-      <RemovedBadge entity={stored} />
+      <RemovedBadge person={stored} />
       {stored?.disabled && <Badge tone="danger">disabled</Badge>}
       {stored?.type && <Badge>{stored.type}</Badge>}
     </>

@@ -5,9 +5,19 @@ import { api } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
 import { Link } from "../../app/router";
 import { useSession } from "../../app/session";
-import { Allowed, Async, Button, Card, ConfirmButton, ConfirmDialog, Select, Table, TextField } from "../../components";
+import {
+  Allowed,
+  Async,
+  Button,
+  Card,
+  ConfirmButton,
+  ConfirmDialog,
+  RemovedBadge,
+  Select,
+  Table,
+  TextField,
+} from "../../components";
 import { useMounts } from "../mounts/mounts";
-import { RemovedBadge } from "./RemovedBadge";
 import { findId, type IdentityKind, KINDS, labelOf, listPage, type Principal } from "./records";
 
 const NONE = <p class="card-body muted">None</p>;
@@ -159,7 +169,7 @@ export function Members({ title, kind, ids, group, onChanged }: MembersProps) {
                 <Link class="wrap" to={`${KINDS[kind].screen}/${id}`}>
                   {nameOf(id)}
                 </Link>
-                <RemovedBadge entity={find(id)} />
+                <RemovedBadge person={find(id)} />
               </>
             ),
           },

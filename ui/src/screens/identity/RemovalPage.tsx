@@ -13,11 +13,11 @@ import {
   Details,
   ErrorState,
   Page,
+  RemovedBadge,
   Table,
   Time,
 } from "../../components";
 import { RemovalPreview } from "./RemovalPreview";
-import { RemovedBadge } from "./RemovedBadge";
 import { KINDS, labelOf, type Principal } from "./records";
 import { type Credential, describeState, kindLabel, type Preview, REMOVAL, type Status } from "./removal";
 
@@ -100,7 +100,7 @@ export function RemovalPage({ id }: { id: string }) {
         { label: title, to: screen },
         { label: name, to: `${screen}/${id}` },
       ]}
-      badges={<RemovedBadge entity={status.data?.person} />}
+      badges={<RemovedBadge person={status.data?.person} />}
       actions={
         <>
           {restore}
