@@ -82,6 +82,8 @@ def verdict(failure: Failure, effect: Effect) -> Verdict:
         return Verdict.FINAL
     if isinstance(error, errors.Sealed | errors.Uninitialized):  # also a new node that is still catching up
         return Verdict.OTHER_NODE
+    if errors.FENCED in error.details:  # another address may be that of the promoted secondary
+        return Verdict.OTHER_NODE
     if not error.retryable:
         return Verdict.FINAL
     if isinstance(error, errors.NoLeader | errors.NotLeader | errors.Overloaded | errors.OutcomeUnknown):

@@ -282,6 +282,9 @@ class StorageFailed(Fatal):
     reason = "STORAGE_FAILED"
 
 
+FENCED = "fenced"
+"""The detail of an Unavailable from a fenced primary. A retry within that cluster is futile."""
+
 CONCLUSIVE = InvalidArgument, NotFound, AlreadyExists, Conflict, FailedPrecondition
 """Errors of a retried write that also prove that its earlier attempts had no effect.
 

@@ -105,6 +105,8 @@ class Contact(NamedTuple):
     """Whether there are other members, voting or not."""
     recovery_age_s: float = math.inf
     """At least how long ago the cluster was recovered from quorum loss without this node, if it knows of that."""
+    is_in_doubt: bool = False
+    """Whether a member has not answered since the latest `confirm_contact`, and no client has written since."""
 
 
 class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):

@@ -436,7 +436,13 @@ class Raft(Chassis):
             has_met_members=self._waking.has_met_members(self._clock()),
             has_peers=len(self.log.configurations.peers) > 1,
             recovery_age_s=self.lineages.recovery_age_s,
+            is_in_doubt=self._is_in_doubt(),
         )
+
+    def _is_in_doubt(self) -> bool:
+        if self._waking.is_in_doubt:
+            self._waking.settle_doubt(self.machine.last_request_index)
+        return self._waking.is_in_doubt
 
     def is_far(self) -> bool:
         """Return whether this node is a follower that is far from its leader."""
@@ -493,7 +499,8 @@ class Raft(Chassis):
             self._read_index.prove_contact(now_s)
         if self._waking.is_active:
             self._waking.step(now_s)
-        needs_proof = self._waking.is_active or self.quorum_contact_age_s() > self._timing.challenge_s
+        is_asking = self._waking.is_active or self._is_in_doubt()
+        needs_proof = is_asking or self.quorum_contact_age_s() > self._timing.challenge_s
         if needs_proof and not self.history_guard.is_blank:
             self.majority.challenge(self._contacts.addresses, now_s)
         with self._condemn_on_corruption:

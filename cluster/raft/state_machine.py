@@ -99,6 +99,8 @@ class StateMachine:
     """How long a request id is retained for deduplication, in milliseconds. Must be identical on all replicas."""
 
     def __init__(self, store: Store) -> None:
+        self.last_request_index = 0
+        """The last entry in which this process applied a write of this cluster's clients, known by its request id."""
         self.adopt(store)
 
     def adopt(self, store: Store) -> None:
@@ -237,6 +239,7 @@ class StateMachine:
         puts.append((_META, msgspec.msgpack.encode(run.meta)))
         self._store.write(puts, deletes + pruned)
         self._meta = run.meta
+        self.last_request_index = run.last_request_index or self.last_request_index
         self._before_noops = run.before_noops
         self._remember(run.digests)
         return Chunk(outcomes, [*run.records, *run.revised], run.transitions)
@@ -364,6 +367,7 @@ class _Run:
         self.before_noops = before_noops
         self.records: dict[bytes, bytes | None] = {}
         self.requests: dict[bytes, tuple[int, bytes]] = {}
+        self.last_request_index = 0
         self.digests: dict[int, bytes] = {}
         self.revised: list[bytes] = []
         self.transitions: list[Transition] = []
@@ -412,6 +416,8 @@ class _Run:
             self._replicate(batch.replicated, entry)
         revision = entry.index + self._ahead
         self._write(revision, batch, entry)
+        if batch.request is not None:
+            self.last_request_index = entry.index
         return Applied(revision)
 
     def _write(self, revision: int, batch: Batch | Change, entry: Entry) -> None:

@@ -24,6 +24,9 @@ class Waking:
         """Whether `step` has work to do."""
         self.is_current = True
         """Whether this node has applied a commit index that a leader confirmed since then."""
+        self._current_index = 0
+        self.is_in_doubt = False
+        """Whether a member that has not answered since then may have been recovered, and no client has written here."""
 
     def begin(self, now_s: float) -> None:
         """Discard the earlier proofs, and ask for new ones."""
@@ -33,6 +36,7 @@ class Waking:
         self._majority.expedite()
         self.is_active = True
         self.is_current = False
+        self.is_in_doubt = True
 
     def cancel(self) -> None:
         """Stop asking. A missing proof stays missing."""
@@ -61,6 +65,14 @@ class Waking:
             with suppress(Overloaded):  # the next step tries again
                 self._barrier = self._barriers.add(self._passed)
 
+    def settle_doubt(self, last_request_index: int) -> None:
+        """End the doubt once every member has answered, or a client's write follows what this node had to catch up."""
+        has_written = self.is_current and last_request_index > self._current_index
+        if has_written or self._majority.have_all_answered(self._began_s):
+            self.is_in_doubt = False
+
     def _passed(self, result: int | HoldfastError) -> None:
         self._barrier = None
-        self.is_current = not isinstance(result, HoldfastError)
+        if not isinstance(result, HoldfastError):
+            self.is_current = True
+            self._current_index = result

@@ -21,7 +21,7 @@ from holdfast.cluster.replication.records import ReplicationState, Role, Seconda
 from holdfast.cluster.replication.source import Source
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.runtime import Runtime
-from holdfast.proto.errors import Unavailable
+from holdfast.proto.errors import FENCED, Unavailable
 
 CLOCK_MARGIN = 1.25
 """A promotion waits for the old primary's `stop-writes-after` limit times this margin, as clocks differ in speed."""
@@ -121,16 +121,21 @@ class Fence:
             return
         bounded = replication_state.can_bound_loss() and not replication_state.awaiting_secondary
         if bounded and self.alone_s() > limit_s:
-            raise Unavailable(
+            raise self._rejection(
                 "stop-writes-after has stopped this primary, because no secondary is known to have all writes that are"
                 f" older than {limit_s} s: {_SEE_STATUS}"
             )
         for secondary in _promotable(replication_state):
             if self._silent_s(secondary) > limit_s * lease_fraction:
-                raise Unavailable(
+                raise self._rejection(
                     "stop-writes-after has stopped this primary, because a secondary has not reported for"
                     f" {limit_s * lease_fraction:g} s and may be promoted: reconnect it or revoke it; {_SEE_STATUS}"
                 )
+
+    def _rejection(self, message: str) -> Unavailable:
+        """Return the error. It invites a retry only while a node that has just begun to listen awaits its reports."""
+        has_listened = self._runtime.monotonic() - self._source.listening_since_s > SUSPECT_AFTER_S
+        return Unavailable(message, details={FENCED: "true"} if has_listened else None)
 
     def _silent_s(self, secondary: Secondary) -> float:
         """Return the seconds since a secondary last confirmed contact, or since it joined this primary

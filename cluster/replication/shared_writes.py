@@ -26,7 +26,7 @@ from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.seal.records import KEYRING_KEY
-from holdfast.proto.errors import NoLeader, NotLeader, OutcomeUnknown, Overloaded, Unavailable
+from holdfast.proto.errors import FENCED, NoLeader, NotLeader, OutcomeUnknown, Overloaded, Unavailable
 from holdfast.storage.batch import Batch, Precondition, RequestRecord
 
 _SHARED = FIRST_KEYS[Mode.PERFORMANCE]
@@ -254,7 +254,8 @@ class SharedWrites:
             if self._receiver.progress.primary_fenced:
                 raise Unavailable(
                     "this secondary cannot write shared data, because stop-writes-after has stopped its primary: see"
-                    " `holdfast operator replication status` there"
+                    " `holdfast operator replication status` there",
+                    details={FENCED: "true"},
                 )
             if not electing:
                 raise Unavailable(

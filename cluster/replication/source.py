@@ -88,6 +88,8 @@ class Source:
         self._answered_s: dict[str, float] = {}
         self.heard: dict[str, SecondaryReport] = {}
         """The latest report of each secondary."""
+        self.listening_since_s = runtime.monotonic()
+        """When this node began to collect `heard`."""
         self.lease_queries = LeaseQueries(state_tracker, site, runtime)
         self.sent_bytes = 0
         self.audited: bool | None = None
@@ -102,6 +104,8 @@ class Source:
 
     def begin(self) -> None:
         """Reset the buffer of recent log entries that secondaries pull from. Also called when the state is replaced."""
+        if self._backlog is None:
+            self.listening_since_s = self._runtime.monotonic()
         self._backlog = Backlog(self._raft.state.applied, ahead=self._raft.state.ahead)
         self._raft.on_entries(self._applied)
         self._wake()

@@ -18,7 +18,8 @@ remains: contact may appear newer than it is by less than one grace period, so a
 seals within twice the grace period.
 
 A node that is stopped, sealed or paused stands still. If it learns that the cluster was recovered from quorum loss
-without it since it last served, it seals and is *abandoned*: only an operator unseals it.
+without it since it last served, it seals and is *abandoned*: only an operator unseals it. The standstill counts until
+every member has answered or a client has written, even if the node serves reads meanwhile.
 
 The guard and consensus use CLOCK_BOOTTIME where it exists. CLOCK_MONOTONIC stops while the machine is suspended, so old
 contact would look fresh afterwards. Wall clock steps are ignored, so a faulty time server cannot seal a cluster.
@@ -218,7 +219,7 @@ _OUTDATED = (
     " whether it is catching up"
 )
 
-_ABANDONED = "the cluster was recovered from a lost quorum without this node, while it was paused"
+_ABANDONED = "the cluster was recovered from a lost quorum without this node, while it stood still"
 
 _log = structlog.stdlib.get_logger(__name__)
 
@@ -282,7 +283,9 @@ class QuorumGuard:
         """Called when `is_waking` changes while the node is unsealed. Must not block."""
         self._paused_s = 0.0
         self._still_since_s = -math.inf
-        """Since when this node has been sealed or paused: -inf until it first serves, and inf while it does."""
+        """When the last standstill began: -inf for the time before this process, and inf once it no longer counts."""
+        self._is_on_probation = False
+        """Whether the node serves again, while its last standstill still counts."""
         self._interrupted_s = -math.inf
         """When a check last found a pause or a lost quorum."""
         self._was_sealed = True
@@ -323,8 +326,10 @@ class QuorumGuard:
         is_alone = contact.alone and not contact.has_peers  # a non-voter can be recovered too
         verdict = watch.observe(now_s, age_s, alone=is_alone, is_answered=contact.is_answered)
         self._lacks_leader = watch.armed and contact.leader_age_s > self._grace_s
+        if self._is_on_probation and not contact.is_in_doubt:
+            self._forget_standstill()
         if verdict in (WatchResult.WOKE, WatchResult.WOKE_IDLE):
-            self._still_since_s = min(self._still_since_s, before_s)
+            self._note_standstill(before_s)
         if verdict is not WatchResult.HOLD:
             self._interrupted_s = now_s
         if now_s - contact.recovery_age_s > self._still_since_s:
@@ -338,8 +343,16 @@ class QuorumGuard:
         elif verdict is WatchResult.WOKE:
             self._ask(watch.paused_s)
         else:
-            self._still_since_s = min(self._still_since_s, now_s - age_s)
+            self._note_standstill(now_s - age_s)
             self._seal_node(verdict, age_s)
+
+    def _note_standstill(self, since_s: float) -> None:
+        self._still_since_s = min(self._still_since_s, since_s)
+        self._is_on_probation = False
+
+    def _forget_standstill(self) -> None:
+        self._still_since_s = math.inf
+        self._is_on_probation = False
 
     def _ask(self, paused_s: float) -> None:
         self.is_waking = True
@@ -350,12 +363,12 @@ class QuorumGuard:
 
     def _resume(self) -> None:
         self.is_waking = False
-        self._still_since_s = math.inf
+        self._is_on_probation = True
         _log.info("serving_after_pause")
         self.on_waking_change()
 
     def _abandon(self) -> None:
-        self._still_since_s = math.inf
+        self._forget_standstill()
         self._consensus.set_abandoned(is_abandoned=True)
         if not self._seal.sealed:
             self._seal.seal(_ABANDONED)
@@ -457,11 +470,15 @@ class QuorumGuard:
         self._was_sealed = status.sealed
         self.is_waking = False
         if status.sealed:
-            self._still_since_s = min(self._still_since_s, self._runtime.monotonic())
+            self._note_standstill(self._runtime.monotonic())
             return
         self.lost_quorum = False
-        self._still_since_s = math.inf
-        self._consensus.set_abandoned(is_abandoned=False)  # an abandoned node does not unseal itself
+        if self._watch is None or self._consensus.status().is_abandoned:  # an operator has decided to keep this node
+            self._forget_standstill()
+            self._consensus.set_abandoned(is_abandoned=False)
+        else:
+            self._is_on_probation = True
+            self._consensus.confirm_contact()
         if self._watch is not None:
             now_s = self._runtime.monotonic()
             contact = self._consensus.contact()

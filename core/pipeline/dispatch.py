@@ -13,9 +13,9 @@ no token use or MFA code records nothing, which saves about a tenth of its cost:
 A follower forwards a write that it does not evaluate once, with the remaining timeout. It retries with jittered backoff
 until the deadline, but only after NotLeader, NoLeader and Unavailable (these exact classes), when nothing was appended.
 Sealed from the leader is retried for 2 s (`hand_over_s`), because a sealed leader changes nothing and transfers
-leadership. So is Unavailable that the leader itself raised (`rejected_by`), so that the client of a fenced primary, or
-of a secondary without its primary, gets the reason instead of a timeout. Other errors, such as AuditFailed, go to the
-client. If no leader is known, the response is NoLeader immediately. A forwarded request that reaches a non-leader gets
+leadership. So is Unavailable that the leader itself raised (`rejected_by`), so that the client of a secondary without
+its primary gets the reason instead of a timeout. Other errors, such as AuditFailed and a fence's, go to the client at
+once. If no leader is known, the response is NoLeader immediately. A forwarded request that reaches a non-leader gets
 NotLeader with the leader's id and is never forwarded again.
 """
 
@@ -40,6 +40,7 @@ from holdfast.core.pipeline.write_path import WritePath, rejection_error
 from holdfast.core.request import Request, RequestId, Response
 from holdfast.proto.errors import (
     CONCLUSIVE,
+    FENCED,
     Fatal,
     HoldfastError,
     NamespaceLocked,
@@ -165,6 +166,8 @@ class Dispatcher:
                 try:
                     return await self.link.forward(leader_id, call)
                 except Unavailable as error:
+                    if FENCED in error.details:
+                        raise
                     if isinstance(error, Sealed) or _REJECTED_BY in error.details:
                         # A sealed leader transfers leadership, and a new leader is fenced until its secondaries have
                         # reported. If the condition lasts, the client needs the leader's reason.

@@ -169,6 +169,63 @@ def test_sealed_nodes_that_wake_use_auto_unseal_unless_a_member_was_recovered(
     assert not result.violation, result.report()
 
 
+@pytest.mark.usefixtures("services")
+@pytest.mark.parametrize("has_written", [False, True])
+@pytest.mark.parametrize("standstill", ["pause", "restart"])
+def test_nodes_that_meet_a_recovery_long_after_their_standstill_seal_unless_a_client_has_written(
+    standstill: str, has_written: bool
+) -> None:
+    async def scenario(world: MemberWorld) -> None:
+        await grow_with_auto_unseal(world)
+        survivor, *lost = world.members
+        if standstill == "pause":
+            with world.paused(lost):
+                await recover_apart(world, survivor)
+                await asyncio.sleep(GRACE_S + 1)
+        else:
+            for node in lost:
+                await node.stop()
+            await recover_apart(world, survivor)
+            await restart_sealed(lost)
+        await asyncio.sleep(4 * GRACE_S)
+        for node in lost:
+            await world.read(node, world.acknowledged[0])
+        if has_written:
+            await world.write(lost[0])
+        world.streams.isolate()
+        if has_written:
+            await asyncio.sleep(GRACE_S)
+            assert all(node.unsealed for node in lost)
+            await world.exclude(lost)
+        else:
+            await check_abandoned(world, lost)
+
+    result = run_scenario(scenario)
+    assert not result.violation, result.report()
+
+
+@pytest.mark.usefixtures("services")
+def test_idle_majority_ignores_the_recovery_of_a_member_that_it_has_met_since_its_pause() -> None:
+    async def scenario(world: MemberWorld) -> None:
+        await grow_with_auto_unseal(world)
+        late, *majority = world.members
+        world.streams.isolate(late.name)
+        with world.paused(majority):
+            await asyncio.sleep(GRACE_S + 1)
+        await asyncio.sleep(2 * GRACE_S)
+        world.streams.isolate()
+        await asyncio.sleep(2 * GRACE_S)
+        await world.exclude([late])
+        await late.recover()
+        await late.start()
+        await asyncio.sleep(GRACE_S)
+        assert all(node.unsealed for node in majority)
+        assert (await majority[0].read_status())["recovered_apart"]
+
+    result = run_scenario(scenario)
+    assert not result.violation, result.report()
+
+
 async def recover_by_mistake(world: MemberWorld) -> Machine:
     """Recover one member while the others keep serving, and return it."""
     recovered = world.members[0]

@@ -102,6 +102,7 @@ class LocalConsensus:
         self.outdated = Outdated.NO
         self.is_abandoned = False
         self.has_met_members = True
+        self.is_in_doubt = False
         self.recovery_age_s = float("inf")
         self.faults: deque[Fault] = deque()
         self.proposed: list[Batch] = []
@@ -270,6 +271,7 @@ class LocalConsensus:
             has_met_members=self.has_met_members,
             has_peers=len(self.members) > 1,
             recovery_age_s=self.recovery_age_s,
+            is_in_doubt=self.is_in_doubt,
         )
 
     def confirm_contact(self) -> None:

@@ -27,17 +27,28 @@ async def recover_from_stopped_majority(world: MemberWorld) -> None:
 
 
 async def recover_from_paused_majority(world: MemberWorld) -> None:
-    """The nodes must seal when they wake, and stay sealed. A frozen machine also loses its connections."""
+    """The nodes must seal when they wake, and stay sealed. A frozen machine also loses its connections.
+
+    If the recovered node stays out of their reach for a while, they must seal when they meet it.
+    """
     state = world.rng.choice(["paused", "frozen"])
     survivor, lost = await _choose_survivor(world, state)
     with world.paused(lost):
         if state == "frozen":
             world.streams.isolate(survivor.name)
         await _recover(world, survivor)
-        await asyncio.sleep(GRACE_S + world.rng.uniform(1, 10))
-        world.streams.isolate()
+        delay_s = world.rng.uniform(1, 10)
+        await asyncio.sleep(GRACE_S + delay_s)
+        meets_late = state == "frozen" and delay_s > 5
+        if not meets_late:
+            world.streams.isolate()
     world.trace.add("  the others wake")
-    if world.chance(0.5):
+    if meets_late:
+        await asyncio.sleep(delay_s)
+        world.trace.add("  they reach the recovered node")
+        world.streams.isolate()
+        await asyncio.sleep(REACH_S)
+    elif world.chance(0.5):
         await asyncio.gather(*(_keep_reading(world, node) for node in lost))
     for wait_s in (REACH_S, GRACE_S + 1):
         await asyncio.sleep(wait_s)

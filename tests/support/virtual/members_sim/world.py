@@ -115,7 +115,8 @@ class MemberWorld(BaseWorld):
     async def write(self, node: Machine) -> str:
         """Write a new secret, and return its path."""
         path = self.unique("secret/data/")
-        await node.request("update", path, {"data": {"path": path}}, token=self.token, timeout_s=_PROBE_S)
+        data = {"data": {"path": path}}
+        await node.request("update", path, data, token=self.token, timeout_s=_PROBE_S, node_retries=True)
         return path
 
     async def read(self, node: Machine, path: str, consistency: Consistency = Consistency.LINEARIZABLE) -> None:

@@ -422,6 +422,18 @@ def test_only_an_abandoned_member_passes_the_recovery_on(is_abandoned: bool) -> 
     assert (cluster["a"].contact().recovery_age_s < 1) is is_abandoned
 
 
+def test_node_in_doubt_learns_of_the_recovery_from_a_member_that_meets_it_much_later() -> None:
+    cluster = abandon_two()
+    cluster["a"].confirm_contact()
+    cluster.run(10)
+    cluster.write(b"written by no client")
+    assert cluster["a"].contact().is_in_doubt
+    cluster["b"].greeted("c", cluster["c"].greeting())
+    cluster["b"].set_abandoned(is_abandoned=True)
+    cluster.run(1)
+    assert cluster["a"].contact().recovery_age_s < float("inf")
+
+
 @pytest.mark.parametrize("state", ["following", "waking", "abandoned"])
 def test_node_whose_leader_was_recovered_exits_unless_an_operator_must_decide(state: str) -> None:
     cluster = WiredMachines()

@@ -1,11 +1,15 @@
 """What a fenced primary still does, and what it tells clients and load balancers."""
 
 import asyncio
+from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from support.virtual.simulated_sites import DR, Site, run_sites
+from support.virtual.replication_sim.cluster import Cluster
+from support.virtual.simulated_sites import DR, Receiver, Site, create_members, run_sites
 
+from holdfast.client.retry import Effect, Verdict, verdict
+from holdfast.client.transport.grpc_errors import Failure
 from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS
 from holdfast.gateways.vault.health import health_response
 from holdfast.proto.errors import NotFound, Unauthenticated, Unavailable
@@ -72,6 +76,25 @@ def test_fenced_primary_revokes_tokens_and_the_other_site_gets_them_later(is_rep
         assert [route for route, auth in tokens.items() if await accepts(paris, auth)] == []
 
     run_sites(scenario)
+
+
+def test_every_node_of_a_fenced_primary_rejects_a_write_at_once() -> None:
+    async def create(nodes: Sequence[Cluster], receivers: dict[str, Receiver]) -> list[Site]:
+        return [*await create_members(nodes[1:], receivers), Site(nodes[0], await nodes[0].initialize(), receivers)]
+
+    async def scenario(leader: Site, follower: Site, secondary: Site) -> None:
+        await secondary.follow(leader)
+        follower.disconnect(secondary)
+        await fence(leader, secondary)
+        clock = asyncio.get_running_loop().time
+        for site in (leader, follower):
+            began = clock()
+            with pytest.raises(Unavailable, match="stop-writes-after") as rejection:
+                await create_token(site)
+            assert clock() - began < 0.5
+            assert verdict(Failure(rejection.value, may_have_applied=False), Effect.WRITE) is Verdict.OTHER_NODE
+
+    run_sites(scenario, 3, create=create)
 
 
 def test_revocation_of_the_other_sites_token_never_succeeds_silently() -> None:

@@ -220,6 +220,7 @@ async def test_recovery_after_a_lost_quorum_abandons_the_sealed_node() -> None:
 
 async def test_recovery_abandons_a_sealed_node_only_if_it_has_not_served_since() -> None:
     async with guarded() as rig:
+        rig.passes(1, contact=True)
         rig.seal.seal("an operator sealed it")
         rig.consensus.recovery_age_s = 5
         rig.passes(1, contact=True)
