@@ -113,10 +113,14 @@ class Secrets:
 
     def fields(self, mount: str, name: str, *, versioned: bool) -> Mapping[str, Any]:
         """Return a secret's fields. `versioned` says whether its mount is KV version 2."""
-        path = f"{mount}/data/{name}" if versioned else f"{mount}/{name}"
-        self._sources.located[path, ()] = (mount, name) if versioned else None
-        data: Mapping[str, Any] = self._get((path, ())).fields["Data"]
+        data: Mapping[str, Any] = self._get(self._locate(mount, name, versioned=versioned)).fields["Data"]
         return data["data"] if versioned else data
+
+    def add_fields(self, mount: str, name: str, fields: Mapping[str, Any], *, versioned: bool) -> None:
+        """Add a KV secret that the caller has just read, so that `fields` needs no request until it is due."""
+        key = self._locate(mount, name, versioned=versioned)
+        secret = Secret({"Data": {"data": fields} if versioned else fields}, place=self._sources.located[key])
+        self._insert(key, Value(content=secret, due_s=self._clock() + self._sources.interval_s))
 
     def names(self, path: str) -> list[str]:
         """List the keys under a path."""
@@ -295,6 +299,12 @@ class Secrets:
         self._watches.watch(set())
 
     # --- internals
+
+    def _locate(self, mount: str, name: str, *, versioned: bool) -> Key:
+        """Return the key of a secret, and record that its mount needs no lookup."""
+        key = f"{mount}/data/{name}" if versioned else f"{mount}/{name}", ()
+        self._sources.located[key] = (mount, name) if versioned else None
+        return key
 
     def _has_changed(self, place: tuple[str, str]) -> None:
         with self._lock:

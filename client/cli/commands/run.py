@@ -68,6 +68,14 @@ class EnvBinding(NamedTuple):
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @click.option(
+    "-e",
+    "--environment",
+    "environment_names",
+    multiple=True,
+    metavar="NAME",
+    help="Export the keys of this environment of holdfast.toml, with their letter case.",
+)
+@click.option(
     "--secret",
     "whole",
     multiple=True,
@@ -93,7 +101,14 @@ class EnvBinding(NamedTuple):
 @click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...", type=click.Path())
 @pass_app
 def run(
-    app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: str, command: tuple[str, ...], *, notify: bool
+    app: App,
+    environment_names: tuple[str, ...],
+    whole: tuple[str, ...],
+    single: tuple[str, ...],
+    on_change: str,
+    command: tuple[str, ...],
+    *,
+    notify: bool,
 ) -> int:
     """Run a program with secrets in its environment.
 
@@ -103,6 +118,7 @@ def run(
 
     \b
     Examples:
+      holdfast run -e prod -- npm start
       holdfast run -secret=secret/myapp/db -- ./app
       holdfast run -env=PGPASSWORD=secret/myapp/db#password -- psql -h db.example.com
       DB_PASSWORD='holdfast://secret/myapp/db#password' holdfast run -on-change=restart -- ./app
@@ -114,13 +130,15 @@ def run(
     if notify:
         require_unix("-notify")
     bindings = [*_references(app.environment), *(EnvBinding("", path, "") for path in whole), *map(_single, single)]
-    if not bindings:
+    layer_paths = _list_layers(environment_names)
+    if not bindings and not layer_paths:
         raise LocalError(
-            "no secret was specified. Add -secret=PATH, -env=NAME=PATH#FIELD, or a variable whose value"
+            "no secret was specified. Add -e NAME, -secret=PATH, -env=NAME=PATH#FIELD, or a variable whose value"
             f" begins with {SCHEME}.",
             field="secret",
         )
     from holdfast.client.agent.secrets import Secrets
+    from holdfast.client.cli.project.layers import read_layers
 
     environment = program_environment(app)
     with app.quiet_client() as client:
@@ -135,9 +153,13 @@ def run(
             renew_at=RENEW_AT,
             backoff=BACKOFF,
         )
+        layers = []
+        for layer in read_layers(app, client, layer_paths):
+            layers.append(place := layer.location)
+            secrets.add_fields(place.mount, place.name, layer.data, versioned=place.versioned)
 
         def read() -> dict[str, str]:
-            return environment | _read(secrets, places, bindings)
+            return environment | _read_layers(secrets, layers, bindings) | _read(secrets, places, bindings)
 
         variables = read()
         if notify:
@@ -162,8 +184,32 @@ def _single(text: str) -> EnvBinding:
     name, _, rest = text.partition("=")
     path, _, field = rest.partition("#")
     if not _NAME.fullmatch(name) or not path.strip("/") or not field:
-        raise LocalError("-env must be NAME=PATH#FIELD.", field="env")
+        raise LocalError("-env must be NAME=PATH#FIELD. For an environment of holdfast.toml, use -e.", field="env")
     return EnvBinding(name, path, field)
+
+
+def _list_layers(environment_names: Sequence[str]) -> Sequence[str]:
+    """Return the paths of the environment that -e names, if any."""
+    if not environment_names:
+        return ()
+    if len(environment_names) > 1:
+        raise LocalError("a program runs in one environment. Give -e once.", field="environment")
+    from holdfast.client.cli.project.file import load_project
+
+    return load_project().layers_of(environment_names[0])
+
+
+def _read_layers(secrets: Secrets, layers: Sequence[SecretLocation], bindings: Sequence[EnvBinding]) -> dict[str, str]:
+    """Return the variables of an environment, except those that a binding names. Raises the error of any layer."""
+    from holdfast.client.cli.project.layers import naming_layer
+    from holdfast.client.cli.project.variables import to_variables
+
+    data: dict[str, Any] = {}
+    for place in layers:
+        with naming_layer(place):
+            data |= secrets.fields(place.mount, place.name, versioned=place.versioned)
+    variables = to_variables(data, overridden={binding.variable for binding in bindings if binding.field})
+    return {name: _text(value) for name, value in variables.items()}
 
 
 def _read(secrets: Secrets, places: Mapping[str, SecretLocation], bindings: Sequence[EnvBinding]) -> dict[str, str]:
@@ -235,6 +281,7 @@ class _Supervisor:
     _variables: the program's environment, with the latest known values.
     _wakeup: set when the variables changed or the program exited.
     _problem: the last warning about a failed read.
+    _lost_layer: the error of a layer that is now missing, denied or held, which stops the program.
     _replacing: whether no program is currently running to receive a signal.
     _held: the signals that arrived while the program is being started, or None at other times.
     _ended: the terminating signal that was received, or 0 while changes should still restart the program.
@@ -262,6 +309,7 @@ class _Supervisor:
         self._ignored: list[signal.Signals] = []
         self._reload = Settling()
         self._problem = ""
+        self._lost_layer: HoldfastError | None = None
         self._replacing = True
         self._held: list[int] | None = None
         self._ended = 0
@@ -288,6 +336,10 @@ class _Supervisor:
             process = self._start(variables)
             while process.poll() is None:
                 self._wakeup.wait()
+                if self._lost_layer is not None:
+                    _warn(self._app, "the environment has lost a layer, so the program is being stopped.")
+                    programs.stop(process, STOP_S)
+                    raise self._lost_layer
                 if process.poll() is not None or self._variables == variables or self._ended:
                     continue
                 variables = self._variables
@@ -343,6 +395,7 @@ class _Supervisor:
                 )
             return before
         from holdfast.client.agent.secrets import Pending
+        from holdfast.client.cli.project.layers import is_lost_layer
 
         self._secrets.begin()
         variables = None
@@ -352,6 +405,9 @@ class _Supervisor:
         except Pending:
             problem = self._problem
         except HoldfastError as error:
+            if is_lost_layer(error):
+                self._lost_layer = error
+                return before
             problem = f"cannot read a secret, so the program keeps its current values: {error.message}"
         self._secrets.end(all_filled=variables is not None)
         if variables is not None and (failure := self._secrets.failure()) is not None:

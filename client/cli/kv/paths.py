@@ -84,6 +84,14 @@ def require_versioning(location: SecretLocation) -> None:
         )
 
 
+def require_kv(client: Client, location: SecretLocation) -> None:
+    """Raise LocalError if the mount is another engine, in which even a read may create something."""
+    if not location.versioned:
+        described = client.logical.read(f"sys/internal/ui/mounts/{location.mount}").data or {}
+        if described["type"] not in ("kv", "generic"):
+            raise LocalError(f"{location.mount}/ is not a KV mount. Specify a path in one.", field="path")
+
+
 def short_path_hint(location: SecretLocation) -> str:
     """Return advice for a user who gave an API path to a `holdfast kv` command, or "" for any other path."""
     typed = KvPath(f"{location.mount}/", location.name)
