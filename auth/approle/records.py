@@ -27,6 +27,7 @@ from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash, hmac_sha256
 from holdfast.core.plugin.helpers.token_params import TokenParams
 from holdfast.core.plugin.internal.accounts import AccountId, CreationTime
+from holdfast.core.plugin.internal.endings import Ending, note_ending
 from holdfast.core.plugin.local_storage import local_storage
 from holdfast.core.plugin.presentation import LOGIN_ROLE, Capture
 from holdfast.core.plugin.records import decoded, find
@@ -240,10 +241,13 @@ async def store(view: StorageView, role: Role, hashed: str, secret: SecretId) ->
     storage.put(accessor_path(role.uuid, (await hashes(view)).accessor(secret.accessor)), hashed.encode())
 
 
-async def remove(view: StorageView, role: Role, hashed: str, secret: SecretId) -> None:
+async def remove(
+    view: StorageView, role: Role, hashed: str, secret: SecretId, ending: Ending = Ending.REVOCATION
+) -> None:
     """Delete a secret ID and its accessor."""
     storage = secret_ids_of(view, role)
     storage.delete(secret_path(role.uuid, hashed))
+    note_ending(storage, secret_path(role.uuid, hashed), ending)
     storage.delete(accessor_path(role.uuid, (await hashes(view)).accessor(secret.accessor)))
 
 

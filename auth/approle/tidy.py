@@ -7,6 +7,7 @@ from datetime import datetime
 
 from holdfast.auth.approle.records import Role, load_secret_id, remove
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.internal.endings import Ending
 from holdfast.core.plugin.local_storage import local_storage
 from holdfast.core.plugin.periodic import Attempt, run_directly
 
@@ -67,7 +68,7 @@ async def _remove_ended(view: StorageView, role: Role, hashed: str, now: datetim
     secret = await load_secret_id(view, role, hashed)
     if secret is None or not (is_orphan or secret.ended(now)):
         return False
-    await remove(view, role, hashed, secret)
+    await remove(view, role, hashed, secret, Ending.REVOCATION if is_orphan else Ending.EXPIRY)
     return True
 
 

@@ -12,6 +12,7 @@ from holdfast.core.leases import expiration
 from holdfast.core.leases.empty_folders import EmptyFolders
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin.internal.endings import Ending
 from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import store
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
@@ -117,9 +118,9 @@ class EndedTokens:
             async with isolated(txn) as item:
                 entry = await store.entry_at(view, child)
                 if entry is not None:
-                    await store.revoke(view, AuthenticatedToken(child, entry, scope), self.queue)
+                    await store.revoke(view, AuthenticatedToken(child, entry, scope), self.queue.ending)
                 elif namespace_id := await view.get(f"child/{token_hash}/{child}"):
-                    await _revoke_in_namespace(txn, namespace_id.decode(), child)
+                    await _revoke_in_namespace(txn, namespace_id.decode(), child, self.queue.ending)
                 view.delete(f"child/{token_hash}/{child}")
             skipped += item.is_skipped
         records = await remove_below(txn, cubbyhole_of(scope, token_hash), RECORDS)
@@ -148,14 +149,14 @@ class EndedTokens:
         return True
 
 
-async def _revoke_in_namespace(txn: Transaction, namespace_id: str, token_hash: str) -> None:
+async def _revoke_in_namespace(txn: Transaction, namespace_id: str, token_hash: str, ending: Ending) -> None:
     """Revoke an imported token whose parent was in another namespace, unless the token or its namespace is gone."""
     table = await stored_namespaces(txn)
     path = table.paths_by_id.get(namespace_id)
     if path is not None and (scope := table.scope(path)) is not None:
         view = txn.view(tokens_prefix(scope))
         if (entry := await store.entry_at(view, token_hash)) is not None:
-            await store.revoke(view, AuthenticatedToken(token_hash, entry, scope))
+            await store.revoke(view, AuthenticatedToken(token_hash, entry, scope), ending)
 
 
 def _no_op() -> None:

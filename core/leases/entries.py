@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 
 import msgspec
 
+from holdfast.core.plugin.internal.endings import Ending
 from holdfast.core.tokens.users import User
 from holdfast.storage.decoding import FORMAT, decode_record
 
@@ -93,6 +94,12 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     def queue(self) -> str:
         """The name of the queue in which the lease waits for its revocation. Each mount has two."""
         return self.mount + EXPLICIT_SUFFIX if self.explicit is True else self.mount
+
+    @property
+    def ending(self) -> Ending:
+        """Why a marked or deleted lease ends. Only a request deletes one that is not marked."""
+        is_revoked = self.explicit is True or self.force or self.state is LeaseState.HELD
+        return Ending.REVOCATION if is_revoked else Ending.EXPIRY
 
     @property
     def expires(self) -> datetime:

@@ -23,6 +23,7 @@ import msgspec
 from holdfast.core.leases.entries import EXPLICIT_SUFFIX, LeaseEntry, LeaseState, decode, encode
 from holdfast.core.leases.times import SLOT_S, overdue, slot, slot_start
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.internal.endings import note_ending
 from holdfast.core.scheduling.throttle import throttle
 from holdfast.storage.bad_records import MissingRecord, undecodable
 from holdfast.storage.inconsistency import (
@@ -93,6 +94,7 @@ def remove(view: StorageView, entry: LeaseEntry) -> None:
     view.delete(_time_index_key(entry))
     for index in _indexes(entry):
         view.delete(f"{index}/{entry.ref}")
+    note_ending(view, entry.ref, entry.ending)
 
 
 def mark_for_revocation(

@@ -10,6 +10,7 @@ import msgspec
 from holdfast.common.random_text import random_text
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin.internal.endings import Ending
 from holdfast.core.plugin.names import scan
 from holdfast.core.tokens import revoked_prefixes, store
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry
@@ -62,7 +63,7 @@ async def create(ctx: HandlerContext, txn: Transaction, entry: TokenEntry) -> tu
     if len(existing) - len(expired) >= KEYS_MAX:
         raise FailedPrecondition(f"this namespace has {KEYS_MAX} access keys with all_regions: revoke unused ones")
     for token in expired:
-        await revoke(view, token)
+        await revoke(view, token, Ending.EXPIRY)
     entry = msgspec.structs.replace(entry, accessor=ACCESSOR_PREFIX + entry.accessor)
     chosen = (
         PREFIX + random_text(store.TOKEN_CHARS, ctx.random_bytes) + ("" if ctx.scope.is_root else f".{ctx.scope.id}")
@@ -84,10 +85,11 @@ def _check_portable(ctx: HandlerContext, entry: TokenEntry) -> None:
         raise InvalidArgument("a key with all_regions cannot have the root policy: set policies", field="policies")
 
 
-async def revoke(view: StorageView, token: AuthenticatedToken) -> None:
+async def revoke(view: StorageView, token: AuthenticatedToken, ending: Ending = Ending.REVOCATION) -> None:
     """Revoke a token of the replicated store, without queueing a cleanup."""
-    await store.revoke(view, token)
-    view.delete(f"ended/{token.hash}")
+    await store.revoke(view, token, ending)
+    for queue in store.Cleanup:
+        view.delete(f"{queue}/{token.hash}")
 
 
 async def count_below(txn: Transaction, scope: Scope, prefix: str) -> int | None:

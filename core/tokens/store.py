@@ -37,6 +37,7 @@ from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT, Scope
 from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
+from holdfast.core.plugin.internal.endings import Ending, note_ending
 from holdfast.core.plugin.names import scan
 from holdfast.core.tokens import revoked_prefixes, users, vault_tokens
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, decode, encode
@@ -281,8 +282,13 @@ class Cleanup(enum.StrEnum):
     REVOKED = "ended"
     EXPIRED = "expired"
 
+    @property
+    def ending(self) -> Ending:
+        """How the children of such a token end."""
+        return Ending.EXPIRY if self is Cleanup.EXPIRED else Ending.REVOCATION
 
-async def revoke(view: StorageView, token: AuthenticatedToken, queue: Cleanup = Cleanup.REVOKED) -> None:
+
+async def revoke(view: StorageView, token: AuthenticatedToken, ending: Ending = Ending.REVOCATION) -> None:
     """Revoke a token, which also invalidates all its descendants."""
     view.delete(f"id/{token.hash}")
     view.delete(f"accessor/{(await _hashes(view)).accessor(token.entry.accessor)}")
@@ -290,7 +296,17 @@ async def revoke(view: StorageView, token: AuthenticatedToken, queue: Cleanup = 
         view.delete(f"child/{token.entry.parent}/{token.hash}")
     if token.entry.path.startswith(ACCESS_KEY_PATH):
         view.delete(f"access-key/{access_key_name(token)}")
-    view.put(f"{queue}/{token.hash}", b"")
+    view.put(f"{Cleanup.EXPIRED if ending is Ending.EXPIRY else Cleanup.REVOKED}/{token.hash}", b"")
+    note_ending(view, f"id/{token.hash}", ending)
+
+
+async def classify_ending(view: StorageView, entry: TokenEntry, mounted: Container[str]) -> Ending:
+    """Return why a stored token is invalid. A deleted ancestor stays in its queue as long as it has children."""
+    if await effective_expiration(view, entry, mounted) != LONG_AGO:
+        return Ending.EXPIRY
+    oldest = (entry, *await load_ancestors(view, entry))[-1]
+    is_expired = not oldest.orphan and await view.get(f"{Cleanup.EXPIRED}/{oldest.parent}") is not None
+    return Ending.EXPIRY if is_expired else Ending.REVOCATION
 
 
 def access_key_name(token: AuthenticatedToken) -> str:
@@ -311,7 +327,7 @@ async def revoke_orphaning(view: StorageView, token: AuthenticatedToken, *, chil
         if record is not None:
             view.put(f"id/{child}", encode(msgspec.structs.replace(decode(record), parent="", orphan=True)))
         view.delete(f"child/{token.hash}/{child}")
-    await revoke(view, token)
+    await revoke(view, token, Ending.ORPHANING)
 
 
 async def entry_at(view: StorageView, token_hash: str) -> TokenEntry | None:

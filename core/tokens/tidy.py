@@ -6,7 +6,7 @@ from datetime import datetime
 from holdfast.core.plugin import StorageView
 from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import store
-from holdfast.core.tokens.store import AuthenticatedToken, Cleanup
+from holdfast.core.tokens.store import AuthenticatedToken
 from holdfast.storage.inconsistency import (
     isolated,
 )
@@ -36,7 +36,7 @@ async def sweep(view: StorageView, hashes: Sequence[str], now: datetime, *, moun
         async with isolated(view):
             entry = await store.entry_at(view, name)
             if entry is not None and not await store.is_valid(view, entry, now, mounted):
-                queue = Cleanup.EXPIRED if entry.ended(now) else Cleanup.REVOKED
-                await store.revoke(view, AuthenticatedToken(name, entry), queue)
+                ending = await store.classify_ending(view, entry, mounted)
+                await store.revoke(view, AuthenticatedToken(name, entry), ending)
                 removed.append(name)
     return removed
