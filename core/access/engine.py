@@ -42,7 +42,7 @@ Analysis = Callable[[Services, HandlerContext, Transaction], Awaitable[dict[str,
 _LIMIT = Integer("Maximum number of items in each list of the response.", minimum=1, maximum=1000, default=100)
 
 _PATH: Mapping[str, Field] = {
-    "path": Text("API path to check, such as secret/data/app/db. It may begin with child namespaces.", required=True),
+    "path": Text("Path or folder to check, such as secret/app/db. It may begin with child namespaces.", required=True),
     "operation": Text("Operation to check.", default="read", choices=tuple(Operation)),
     "limit": _LIMIT,
     "timeout": TIMEOUT,

@@ -13,7 +13,8 @@ from holdfast.core.mounts.router import MatchedPath, MountedEngine
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable, mount_table
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason, decide_by_rule
-from holdfast.core.policy.engine import FindNetworkRule, FindPath
+from holdfast.core.policy.asked_paths import FindPath
+from holdfast.core.policy.engine import FindNetworkRule
 from holdfast.core.policy.evaluation import Decider, Evaluator
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.request import Operation

@@ -39,6 +39,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import ENTITY_ID
+from holdfast.core.policy.asked_paths import AskedPath, read_asked_path
 from holdfast.core.policy.kv_paths import audited_paths
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX
 from holdfast.proto.errors import InvalidArgument
@@ -59,7 +60,7 @@ _GROUP_BY = (
 
 _FIELDS: Mapping[str, Field] = {
     **period_fields(_DEFAULT_HOURS),
-    "path": Text('Path of the request or of one of its effects, in its namespace. A trailing "*" matches any suffix.'),
+    "path": Text('Path of the request or of one of its effects, or a folder. A trailing "*" matches any suffix.'),
     "operation": Text("Operation of the request, such as read or update, or the name of an event."),
     "outcome": Text("Outcome of the request. It is unknown if the log has no response.", choices=OUTCOMES),
     "entity_id": Text("ID of the caller's entity.", refers_to=ENTITY_ID),
@@ -111,8 +112,9 @@ class AuditSearchEngine:
         data = ctx.data
         limit = min(data["limit"], FULL_LIMIT_MAX if data["full"] else LIMIT_MAX)
         start, end = requested_period(ctx, _DEFAULT_HOURS)
+        asked = await read_asked_path(view, ctx.scope, data["path"])
         query = Query(
-            filter=await _requested_filter(view, ctx.scope, data),
+            filter=await _with_path(view, ctx.scope, await _requested_filter(view, data), asked),
             start=start,
             end=end,
             before=_parse_cursor(data["cursor"]),
@@ -130,6 +132,8 @@ class AuditSearchEngine:
         described_groups = describe_groups(data["group_by"], groups[: data["group_limit"]])
         await add_names(view, ctx.caller.scope, ctx.scope, [*described_entries, *described_groups])
         response = {
+            "path": _describe_path(asked),
+            "notes": list(asked.notes),
             "entries": described_entries,
             "next_cursor": cursor,
             "total": result.total if query.counts else None,
@@ -140,14 +144,12 @@ class AuditSearchEngine:
         return Response(data=response | describe_coverage(query, result), audit_as_one_hash=True)
 
 
-async def _requested_filter(txn: Transaction, scope: Scope, data: Mapping[str, Any]) -> Filter:
+async def _requested_filter(txn: Transaction, data: Mapping[str, Any]) -> Filter:
     try:
         network = data["remote_address"] and str(ipaddress.ip_network(data["remote_address"], strict=False))
     except ValueError:
         raise InvalidArgument("remote_address must be an IP address or a CIDR block", field="remote_address") from None
-    if "*" in data["path"][:-1]:
-        raise InvalidArgument('path may contain "*" only at the end', field="path")
-    filter_ = Filter(
+    return Filter(
         recursive=data["recursive"],
         type=data["type"] or "response",
         accessor=await hash_credential(txn, data["accessor"]),
@@ -155,21 +157,31 @@ async def _requested_filter(txn: Transaction, scope: Scope, data: Mapping[str, A
         network=network,
         **{name: data[name] for name in ("operation", "outcome", "request_id", "entity_id", "display_name")},
     )
-    return await _with_path(txn, scope, filter_, data["path"]) if data["path"].removeprefix("/") else filter_
 
 
-async def _with_path(txn: Transaction, scope: Scope, filter_: Filter, typed: str) -> Filter:
-    """Return the filter with every meaning of a typed path. An entry's path has neither "/v1/" nor a namespace."""
-    path, without_api_prefix = typed.removeprefix("/"), typed.removeprefix("/v1/").removeprefix("/")
+async def _with_path(txn: Transaction, scope: Scope, filter_: Filter, asked: AskedPath) -> Filter:
+    """Return the filter with every spelling of a path. An entry's path does not include its namespace."""
+    if "*" in asked.path and not asked.is_secret:
+        raise InvalidArgument('path may contain "*" only at the end', field="path")
+    if not asked.path:
+        return filter_
+    path = asked.path if asked.prefix is None else f"{asked.prefix}*"
     others = await _other_spellings(txn, scope, path, recursive=filter_.recursive)
-    if without_api_prefix not in (path, ""):
-        others += (without_api_prefix,)
-    filter_ = msgspec.structs.replace(filter_, path=path, other_paths=others)
-    child = (await stored_namespaces(txn)).locate(scope.path, without_api_prefix)
+    # What does not exist now may have been a folder then.
+    below = asked.prefix is None and not asked.is_secret
+    filter_ = msgspec.structs.replace(filter_, path=path, other_paths=others, below=below)
+    child = (await stored_namespaces(txn)).locate(scope.path, path)
     if child.scope.path == scope.path:
         return filter_
     others = await _other_spellings(txn, child.scope, child.path, recursive=False)
     return msgspec.structs.replace(filter_, child=child.scope.path, child_paths=(child.path, *others))
+
+
+def _describe_path(asked: AskedPath) -> str:
+    """Say which paths were searched. It is "" for all."""
+    if asked.is_secret or not asked.path:
+        return asked.path
+    return f"{asked.path} and everything below it" if asked.prefix in (None, f"{asked.path}/") else f"{asked.prefix}*"
 
 
 async def _other_spellings(txn: Transaction, scope: Scope, path: str, *, recursive: bool) -> tuple[str, ...]:

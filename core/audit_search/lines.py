@@ -297,15 +297,19 @@ class Matcher:
             for patterns in ((filter_.path, *filter_.other_paths), filter_.child_paths)
         )
         qualified = tuple(filter_.child + path for path in in_child)
+        folders = {wanted: tuple(f"{path}/" for path in wanted) for wanted in (anywhere, qualified) if filter_.below}
 
         def is_among(path: str, wanted: tuple[str, ...]) -> bool:
-            return path.startswith(wanted) if is_prefix else path.removesuffix("/") in wanted
+            if is_prefix:
+                return path.startswith(wanted) or f"{path}/" in wanted  # the folder's own path
+            return path.removesuffix("/") in wanted or path.startswith(folders.get(wanted, ()))
 
         def is_wanted(line: Line, path: str) -> bool:
             return is_among(path, anywhere) or is_among(line.request.namespace.path + path, qualified)
 
         logged = anywhere + in_child
-        if needle := _path_needle(logged[0]) if len(logged) == 1 else _common_suffix_needle(logged):
+        needle = _path_needle(logged[0]) if len(logged) == 1 else _common_suffix_needle(logged)
+        if needle := needle.removesuffix(b"/"):
             self.needles.append(needle)
         self._conditions.append(
             lambda line: is_wanted(line, line.request.path) or any(is_wanted(line, one.path) for one in line.effects)

@@ -35,6 +35,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     type: "request", "response", "event" or "any". "response" includes each request that has no response.
     path: an exact path, or a prefix followed by "*".
     other_paths: other spellings of `path`, which match too.
+    below: an exact path also matches everything below it.
     child, child_paths: the full path of the namespace with which `path` begins, and the spellings of the rest.
     accessor, token: hashes.
     network: a CIDR block.
@@ -47,6 +48,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     type: str = "response"
     path: str = ""
     other_paths: tuple[str, ...] = ()
+    below: bool = False
     child: str = ""
     child_paths: tuple[str, ...] = ()
     operation: str = ""

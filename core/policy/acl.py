@@ -10,7 +10,7 @@ import copy
 import enum
 import itertools
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Protocol
@@ -415,6 +415,12 @@ class Acl:
         """Return the segments with which a granted path can begin, or None if a pattern has a wildcard there."""
         roots = [part.roots for part in self._parts if part.roots is not None]
         return frozenset[str]().union(*roots) if len(roots) == len(self._parts) else None
+
+    def list_patterns(self) -> Iterator[tuple[str, bool]]:
+        """Yield each pattern on which a decision can depend, as it was rendered, and whether it is a denial."""
+        for part in (*(self._ceiling or self)._parts, *self._unresolved):  # noqa: SLF001
+            for pattern, rules in part.granted.items():
+                yield pattern, Capability.DENY in rules.capabilities
 
     def merged_rules(self) -> dict[str, MergedRules]:
         """Return the merged rules of all policies, by pattern."""

@@ -44,8 +44,9 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import POLICY, Format
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
+from holdfast.core.policy.asked_paths import ANY_NAME, FindPath, PolicyQuestion, clean_path, read_policy_question
 from holdfast.core.policy.evaluation import Decider, Evaluator, access_in_vault_mode
-from holdfast.core.policy.kv_paths import locate_kv_path, resolve_api_path
+from holdfast.core.policy.kv_paths import locate_kv_path
 from holdfast.core.policy.lint import (
     denied_empty_values,
     empty_restrictions,
@@ -123,7 +124,6 @@ _LEGACY_EFFECTS = (
 )
 """Maps `sys/policy`, Vault's older name, to `sys/policies/acl`, so that restrictions on the latter cover both."""
 
-FindPath = Callable[[MountTable, str, Operation, Scope], MatchedPath]
 
 type FindNetworkRule = Callable[[HandlerContext, Transaction, Scope, Evaluator, AccessRequest], Awaitable[str]]
 """Describes the enforced network rule that denies a request in a namespace, or returns "".
@@ -319,7 +319,7 @@ class _CapabilityQueries:
             ),
         }
         why_fields = {
-            "path": Text("Path of the denied request.", required=True),
+            "path": Text("Path of the denied request, or a folder for everything below it.", required=True),
             "operation": Text(
                 "Operation of the denied request, or subscribe for an event.",
                 default="read",
@@ -416,15 +416,41 @@ class _CapabilityQueries:
     async def _why_denied(self, ctx: HandlerContext, view: StorageView) -> Response:
         requested = ctx.data["operation"] or "read"
         operation = Operation.READ if requested == Capability.SUBSCRIBE else Operation(requested)
-        path = ctx.data["path"].removeprefix("/")
-        split(path, operation)
-        notes: list[str] = []
-        if (within := _in_served_namespace(ctx, path)) is not None:
-            path, notes = await resolve_api_path(_tree(view), ctx.scope, within, operation)
-            if ctx.moved_from is not None:
-                notes.append(f"the paths are relative to the token's namespace, which is {ctx.scope.path or 'root'}")
+        typed = ctx.data["path"] if ctx.moved_from is None else clean_path(ctx.data["path"])
+        within = typed if ctx.moved_from is None else _in_served_namespace(ctx, typed)
+        if within is None:
+            split(typed, operation)
+            question = PolicyQuestion(typed, ())
+        else:
+            question = await read_policy_question(_tree(view), ctx.scope, within, operation, self._find)
+        notes = list(question.notes)
+        if within is not None and ctx.moved_from is not None:
+            notes.append(f"the paths are relative to the token's namespace, which is {ctx.scope.path or 'root'}")
         names = ctx.data["policies"]
         holder = _assume_holder(ctx, names) if names else await _holder_by_accessor(ctx, view)
+        explain = partial(self._explain_request, ctx, view, holder, operation, is_outside=within is None)
+        if not question.is_folder:
+            return Response(data=await explain(question.path, notes))
+        acls = [
+            await self._policies.acl(_tree(view), one.scope, one.policies, one.caller.facts)
+            for one in (holder.token, *holder.token.ceilings)
+        ]
+        samples = question.list_samples(acls)
+        return Response(data=_explain_folder([await explain(path, list(notes)) async for path in paced(samples)]))
+
+    async def _explain_request(
+        self,
+        ctx: HandlerContext,
+        view: StorageView,
+        holder: _PolicyHolder,
+        operation: Operation,
+        path: str,
+        notes: list[str],
+        *,
+        is_outside: bool,
+    ) -> dict[str, Any]:
+        """Explain the decision on one API path. is_outside: the path is not in the token's namespace."""
+        requested, names = ctx.data["operation"] or "read", ctx.data["policies"]
         token = holder.token
         address = ctx.data["remote_address"]
         client = f"[{address}]:0" if ":" in address else f"{address}:0"
@@ -439,12 +465,12 @@ class _CapabilityQueries:
             summary["policy_sources"] = _sources(token)
         if address and not address_allowed(token.entry, client):
             detail = f"the token works only from {networks} (bound_cidrs)"
-            return Response(data=summary | {"allowed": False, "reason": "token_network", "detail": detail})
+            return summary | {"allowed": False, "reason": "token_network", "detail": detail}
         if holder.rejection:
-            return Response(data=summary | {"allowed": False, "reason": "entity", "detail": holder.rejection})
-        if within is None:
+            return summary | {"allowed": False, "reason": "entity", "detail": holder.rejection}
+        if is_outside:
             detail = _OUTSIDE.format(ctx.scope.path)
-            return Response(data=summary | {"allowed": False, "reason": "namespace", "detail": detail})
+            return summary | {"allowed": False, "reason": "namespace", "detail": detail}
         child, inner, match = await self._locate(view, ctx.scope, path)
         access = AccessRequest(
             inner,
@@ -459,18 +485,18 @@ class _CapabilityQueries:
         if network_rule := await self._find_network_rule(ctx, view, path, evaluator, access):
             if address:
                 detail = f"{network_rule} does not allow {address} to use this path"
-                return Response(data=summary | {"allowed": False, "reason": "network_rule", "detail": detail})
+                return summary | {"allowed": False, "reason": "network_rule", "detail": detail}
             notes.append(f"{network_rule} limits this path to its CIDRs: {_SEND_ADDRESS}")
             summary["notes"] = notes
         if ROOT_POLICY in token.policies:
-            return Response(data=summary | {"allowed": True, "reason": "root", "detail": "the root policy allows it"})
+            return summary | {"allowed": True, "reason": "root", "detail": "the root policy allows it"}
         stored = _tree(view).view(policy_prefix(token.scope))
         summary["missing_policies"] = [
             name for name in token.policies if policy_text(name, await stored.get(name)) is None
         ]
         if requested == Capability.SUBSCRIBE:
             decision = await decide_events(evaluator, access)
-            return Response(data=summary | _explain_events(decision, acl) | {"deciding_path": child + inner})
+            return summary | _explain_events(decision, acl) | {"deciding_path": child + inner}
         outcome = await evaluator.explain(access)
         if (
             not outcome.decision.allowed
@@ -484,8 +510,8 @@ class _CapabilityQueries:
             if note := await self._explain_vault_mode(in_vault_mode, access):
                 summary["notes"] = [*notes, f"{note}: see `holdfast operator vault-mode`"]
                 summary["allowed_in_vault_mode"] = True
-        return Response(
-            data=summary
+        return (
+            summary
             | _explain(outcome.decision, acl)
             | {"deciding_path": child + outcome.path, "effects_not_evaluated": list(outcome.not_evaluated)}
         )
@@ -578,6 +604,18 @@ def _explain(decision: Decision, acl: Acl) -> dict[str, Any]:
             {"path": source.rule.pattern, "policy": source.policy, "line": source.rule.line} for source in acl.unfilled
         ],
     }
+
+
+def _explain_folder(explanations: Sequence[dict[str, Any]]) -> dict[str, Any]:
+    """Combine the explanations of a folder's samples. It is allowed only if all of it is."""
+    denied = [one for one in explanations if not one["allowed"]]
+    if not denied or len(denied) == len(explanations):
+        return explanations[0]
+    note = "only a part of the folder is allowed"
+    for verdict, is_allowed in (("allowed", True), ("denied", False)):
+        paths = [one["path"] for one in explanations if one["allowed"] is is_allowed]
+        note += f"; {verdict}: {', '.join(paths[:_PROBLEMS_MAX])}{' and more' * (len(paths) > _PROBLEMS_MAX)}"
+    return denied[0] | {"notes": [*denied[0]["notes"], f"{note} ({ANY_NAME} is any other name)"]}
 
 
 def _explain_events(decision: Decision, acl: Acl) -> dict[str, Any]:

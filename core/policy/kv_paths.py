@@ -14,6 +14,9 @@ _SYSTEM_PREFIXES = ("auth/", "cubbyhole/", "identity/", "sys/")
 _GUESSED_DEPTH_MAX = 4
 """The maximum number of segments in the path of a disabled mount."""
 
+SECRETS_FOLDER = "meta"
+"""The storage folder of a KV mount, of either version, that has a record at the name of each secret."""
+
 NOT_KV_PREFIXES = ("auth/", "cubbyhole/", "identity/", "sys/")
 """No KV mount or namespace can be at these paths."""
 

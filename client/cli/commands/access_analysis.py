@@ -19,6 +19,7 @@ _TRUNCATED = "Not everything is shown: increase -limit, or shorten the period."
 
 def format_path_access(access: Mapping[str, Any]) -> str:
     """Format who can access a path."""
+    is_folder = access.get("folder", False)
     rows = [
         [
             singular,
@@ -26,6 +27,7 @@ def format_path_access(access: Mapping[str, Any]) -> str:
             item["access"],
             _sources(item["granted_by"]),
             "" if item["access"] == "allowed" else item["detail"],
+            *([item["rule"]] if is_folder else []),
         ]
         for kind, singular in _KINDS.items()
         for item in access[kind]
@@ -35,9 +37,8 @@ def format_path_access(access: Mapping[str, Any]) -> str:
         for kind, total in access["totals"].items()
         if total > len(access[kind])
     ]
-    found = (
-        log_table(["Kind", "Name", "Access", "Policy:Line", "Condition"], rows) if rows else "Nothing grants access."
-    )
+    headings = ["Kind", "Name", "Access", "Policy:Line", "Condition", *(["Rule"] if is_folder else [])]
+    found = log_table(headings, rows) if rows else "Nothing grants access."
     return "\n".join(
         [f"{access['operation']} {access['path']}", "", found, "", *(f"Note: {n}." for n in (*notes, *access["notes"]))]
     )

@@ -69,7 +69,9 @@ def log_table(headings: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @period_options("24h")
-@click.option("--path", metavar="PATH", help='API path, such as secret/data/app/db. A trailing "*" matches any suffix.')
+@click.option(
+    "--path", metavar="PATH", help='Path or folder, such as secret/app/db. A trailing "*" matches any suffix.'
+)
 @click.option("--operation", metavar="NAME", help="Operation, such as read or update, or the name of an event.")
 @click.option("--outcome", type=click.Choice(_OUTCOMES), help="Outcome of the request.")
 @click.option("--entity-id", metavar="ID", help="ID of the caller's entity.")
@@ -112,12 +114,14 @@ def search(app: App, /, **parameters: Any) -> None:
         parameters |= {"limit": 0, "group_limit": parameters["limit"]}
     result = query_cluster(app, "sys/audit-search", parameters)
     app.show(result, lambda: _format_result(result))
+    for note in result.get("notes", ()):
+        app.caution(f"{note}.")
     warn_of_gaps(app, result)
 
 
 def _format_result(result: Mapping[str, Any]) -> str:
     if result["total"] is None:
-        parts = [_format_entries(result["entries"]) if result["entries"] else "No entries found."]
+        parts = [_format_entries(result["entries"]) if result["entries"] else f"No entries found. {_searched(result)}"]
         if result["next_cursor"]:
             parts.append(f"For older entries, add: -start={result['start']} -cursor={result['next_cursor']}")
         return "\n\n".join(parts)
@@ -128,7 +132,13 @@ def _format_result(result: Mapping[str, Any]) -> str:
         headings = ["Count", *(name.replace("_", " ").capitalize() for name in fields), "Last"]
         parts.append(_table_with_names(headings, rows, groups))
     more = " Not all groups are shown." if result["groups_truncated"] else ""
-    return "\n\n".join([*parts, f"Total: {result['total']}.{more}"])
+    searched = "" if result["total"] else f" {_searched(result)}"
+    return "\n\n".join([*parts, f"Total: {result['total']}.{more}{searched}"])
+
+
+def _searched(result: Mapping[str, Any]) -> str:
+    paths = plain(result.get("path", "the log") or "all paths")
+    return f"Searched {paths}, from {short_time(result['start'])} to {short_time(result['end'])}."
 
 
 def _format_entries(entries: Sequence[Mapping[str, Any]]) -> str:

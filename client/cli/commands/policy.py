@@ -264,11 +264,12 @@ def simulate(app: App, /, name: str, file: str, **parameters: Any) -> None:
 def who_can(app: App, path: str, operation: str, limit: int | None) -> None:
     """Show the policies, groups, entities, roles and tokens that can access a path.
 
-    Requires "sudo" on sys/access-analysis/path.
+    For a folder, shows those that can access anything below it. Requires "sudo" on sys/access-analysis/path.
 
     \b
     Examples:
-      holdfast policy who-can secret/data/billing/db
+      holdfast policy who-can secret/billing/db
+      holdfast policy who-can secret/billing
       holdfast policy who-can -operation=update pki/issue/web
     """
     from holdfast.client.cli.commands.access_analysis import format_path_access

@@ -26,6 +26,7 @@ import {
 import { download } from "../../lib/download";
 import { formatCount, formatTime } from "../../lib/format";
 import { withName } from "../../lib/names";
+import { capitalize } from "../../lib/text";
 import { OPERATIONS } from "../policies/PolicyList";
 import { CoverageGaps, hasNoDevice } from "./Coverage";
 import { EntryDialog } from "./EntryDialog";
@@ -126,9 +127,10 @@ export function AuditLog() {
                   />
                 ) : null}
                 <CoverageGaps coverage={{ ...first, gaps }} />
+                {first.notes.length > 0 && <p class="muted">{first.notes.map(capitalize).join(". ")}.</p>}
               </Card>
               <Card flush>
-                <Entries entries={entries} onOpen={setOpened} />
+                <Entries searched={first} entries={entries} onOpen={setOpened} />
                 <LoadMore onLoad={pages.loadMore}>
                   The newest {entries.length.toLocaleString("en")} of {formatCount(first.total ?? 0, "request")}
                 </LoadMore>
@@ -185,7 +187,7 @@ function FilterBar({ filters }: { filters: Filters }) {
     <Card>
       <div class="audit-filters">
         <Form submitLabel="Search" onSubmit={() => applyFilters(edits)}>
-          <TextField mono placeholder="secret/data/my-app/*" {...bind("path")} />
+          <TextField mono placeholder="secret/my-app" {...bind("path")} />
           <Select options={[any, ...OUTCOMES]} {...bind("outcome")} />
           <Select options={[any, ...OPERATIONS]} {...bind("operation")} />
           <details>
@@ -231,14 +233,25 @@ function FilterBar({ filters }: { filters: Filters }) {
   );
 }
 
-function Entries({ entries, onOpen }: { entries: Entry[]; onOpen: (entry: Entry) => void }) {
+interface EntriesProps {
+  searched: SearchPage;
+  entries: Entry[];
+  onOpen: (entry: Entry) => void;
+}
+
+function Entries({ searched: { path, start, end }, entries, onOpen }: EntriesProps) {
   return (
     <Table
       label="Audit entries"
       rows={entries}
       rowKey={({ id }) => id}
       pageSize={Math.max(100, Math.min(entries.length, 1000))}
-      empty={<Empty title="No request matches">Choose a longer period, or remove a filter.</Empty>}
+      empty={
+        <Empty title="No request matches">
+          Searched {path || "all paths"}, from {formatTime(new Date(start))} to {formatTime(new Date(end))}. Choose a
+          longer period, or remove a filter.
+        </Empty>
+      }
       columns={[
         { header: "Time", secondary: true, cell: ({ time }) => <Time absolute value={time} /> },
         {

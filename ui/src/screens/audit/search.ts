@@ -38,6 +38,9 @@ export interface Histogram {
 }
 
 export interface SearchPage extends Coverage {
+  /** Says which paths were searched. Empty for all. */
+  path: string;
+  notes: string[];
   entries: Entry[];
   next_cursor: string;
   total: number | null;

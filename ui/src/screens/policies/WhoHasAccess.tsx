@@ -48,7 +48,13 @@ const HOLDERS: Record<string, (holder: Holder) => ComponentChildren> = {
   ),
 };
 
-type Analysis = Record<string, Holder[]> & { totals: Record<string, number>; complete: boolean; notes: string[] };
+type Analysis = Record<string, Holder[]> & {
+  path: string;
+  operation: string;
+  totals: Record<string, number>;
+  complete: boolean;
+  notes: string[];
+};
 
 export function WhoHasAccess() {
   const { query } = useLocation();
@@ -73,7 +79,8 @@ export function WhoHasAccess() {
               required
               mono
               label="API path"
-              placeholder="secret/data/my-app/db"
+              placeholder="secret/my-app/db"
+              hint="A secret's path, its API path, or a folder for everything below it."
               value={path}
               onChange={setPath}
             />
@@ -99,6 +106,9 @@ export function WhoHasAccess() {
 function Holders({ analysis }: { analysis: Analysis }) {
   return (
     <>
+      <p class="muted">
+        Who can {analysis.operation} <code>{analysis.path}</code> now:
+      </p>
       <div class="stats">
         {Object.keys(HOLDERS).map((kind) => (
           <Stat key={kind} label={capitalize(kind)}>

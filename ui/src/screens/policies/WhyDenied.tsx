@@ -58,7 +58,8 @@ export function WhyDenied() {
               required
               mono
               label="API path"
-              placeholder="secret/data/my-app/db"
+              placeholder="secret/my-app/db"
+              hint="A secret's path, its API path, or a folder for everything below it."
               value={path}
               onChange={setPath}
             />
