@@ -42,6 +42,8 @@ class Factor(msgspec.Struct, frozen=True, kw_only=True):
     wrong: int = 0
     at: datetime | None = None
     format: int = FORMAT
+    unconfirmed: bool | msgspec.UnsetType = msgspec.UNSET
+    """Set from a self-enrollment during a login until the first correct code. Until then, the user may enroll again."""
 
     def opens(self, attempts_max: int) -> datetime | None:
         """Return when the next attempt is allowed, or None if there is no delay."""
@@ -100,7 +102,12 @@ async def verify_code(view: StorageView, entity_id: str, method: Method, code: s
         raise PermissionDenied("permission denied: this MFA code was already used: wait for the next one")
     oldest = key.period_at(now - timedelta(seconds=_CLOCK_SKEW_S)) - key.skew
     used = (*(item for item in factor.used if item >= oldest), period)
-    put(view, entity_id, method.id, msgspec.structs.replace(factor, used=used, wrong=0, at=None))
+    put(
+        view,
+        entity_id,
+        method.id,
+        msgspec.structs.replace(factor, used=used, wrong=0, at=None, unconfirmed=msgspec.UNSET),
+    )
     return True
 
 

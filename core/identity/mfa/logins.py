@@ -5,6 +5,7 @@ MFA requirement. `sys/mfa/validate` continues it with the codes. Both forms run 
 state, so there is only one path from a login to a token.
 """
 
+import itertools
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
@@ -41,6 +42,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.presentation import MFA_METHOD
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 from holdfast.storage.decoding import FORMAT, decode_record
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 KEPT_S = 300
@@ -315,10 +317,15 @@ async def _is_enrolled(
 ) -> bool:
     """Return whether a person is enrolled in a method or in an alternative that an enforcement accepts.
 
-    If so, self-enrollment is denied, so that a stolen password is not enough to add a factor.
+    If so, self-enrollment is denied, so that a stolen password is not enough to add a factor. An unconfirmed secret
+    does not count if the enrollment would replace it. Any other one does, because it would stay valid unnoticed.
     """
     equivalent = {method.id}.union(*(item.methods for item in settings.enforcements() if method.id in item.methods))
-    return any([await _owner(view, entity_ids, id_) for id_ in equivalent])
+    for entity_id, method_id in itertools.product(entity_ids, equivalent):
+        factor = await factors.load(view, entity_id, method_id)
+        if factor is not None and not (factor.unconfirmed and (entity_id, method_id) == (entity_ids[0], method.id)):
+            return True
+    return False
 
 
 def enrolment_path() -> PathSpec:
@@ -348,7 +355,8 @@ async def _enrol(ctx: HandlerContext, tree: StorageView) -> Response:
             "permission denied: this login does not require this MFA method: enroll in one that its mfa_requirement"
             " lists, or ask an operator"
         )
-    return Response(data=enroll(view, method, entity, ctx))
+    is_repeatable = await tree.feature_level() >= FeatureLevel.V0_10  # an older node would not record a confirmation
+    return Response(data=enroll(view, method, entity, ctx, unconfirmed=is_repeatable))
 
 
 async def _accepted_methods(

@@ -29,7 +29,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import EDITS_ONLY, ENTITY_ID, MFA_METHOD, Capture, Presentation
-from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 METHOD_FIELDS: Mapping[str, Field] = {
@@ -56,15 +56,26 @@ _DEFAULTS: Mapping[str, Any] = {
     "max_validation_attempts": 5,
     "enable_self_enrollment": False,
 }
+_DESTROY = "mfa/method/totp/admin-destroy"
 _OWN: Mapping[str, Field] = {
     "method_id": Text("ID or name of the MFA method.", required=True, label="MFA method", refers_to=MFA_METHOD)
 }
 _OF_ENTITY: Mapping[str, Field] = {**_OWN, "entity_id": Text("ID of the entity.", required=True, refers_to=ENTITY_ID)}
 
+_LIST: Mapping[str, Field] = {
+    "entity_id": Text(
+        "Adds `enrollment` to each method: whether this entity is `enrolled`, `unconfirmed` or `none`. Needs the right"
+        " to delete its TOTP secrets.",
+        refers_to=ENTITY_ID,
+    )
+}
+
 
 def method_paths() -> Sequence[PathSpec]:
     """Return the paths below `identity/mfa/method`."""
-    listing = {Operation.LIST: OperationSpec(_list, "List the MFA methods, including those of parent namespaces.")}
+    listing = {
+        Operation.LIST: OperationSpec(_list, "List the MFA methods, including those of parent namespaces.", _LIST)
+    }
     reading = OperationSpec(_read, "Read an MFA method.")
     return (
         _path("mfa/method", listing, "The MFA methods."),
@@ -91,9 +102,7 @@ def method_paths() -> Sequence[PathSpec]:
             "mfa/method/totp/admin-generate",
             _update_operation(_admin_generate, "Generate a TOTP secret for an entity.", _OF_ENTITY),
         ),
-        _path(
-            "mfa/method/totp/admin-destroy", _update_operation(_destroy, "Delete an entity's TOTP secret.", _OF_ENTITY)
-        ),
+        _path(_DESTROY, _update_operation(_destroy, "Delete an entity's TOTP secret.", _OF_ENTITY)),
         _path(
             "mfa/method/totp/{id}",
             {
@@ -263,6 +272,13 @@ async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     effective = await EffectiveMfaSettings.of(tree, ctx.scope)
     key_info = {id_: _to_response(method, effective) for id_, (_, method) in effective.methods.items()}
+    if entity_id := ctx.data.get("entity_id"):
+        if not await ctx.allows(Operation.UPDATE, _DESTROY):  # it tells whose password is enough to enroll
+            raise PermissionDenied(f"permission denied: entity_id needs update on identity/{_DESTROY}")
+        for id_, info in key_info.items():
+            view, _, entity = await _resolve(ctx, tree, entity_id, id_)
+            factor = await factors.load(view, entity.id, id_)
+            info["enrollment"] = "none" if factor is None else "unconfirmed" if factor.unconfirmed else "enrolled"
     return Response(data={"keys": list(key_info), "key_info": key_info})
 
 
@@ -284,14 +300,16 @@ async def _admin_generate(ctx: HandlerContext, tree: StorageView) -> Response:
 
 
 async def _generate_for(ctx: HandlerContext, tree: StorageView, entity_id: str) -> Response:
-    view, method, entity = await _resolve(ctx, tree, entity_id)
+    view, method, entity = await _resolve(ctx, tree, entity_id, ctx.data["method_id"])
     if await factors.load(view, entity.id, method.id) is not None:
         message = f'Entity already has a secret for MFA method "{method.name}"'  # Vault's wording
         return Response(warnings=(f"{message}: delete it first (admin-destroy), then generate a new one",))
     return Response(data=enroll(view, method, entity, ctx))
 
 
-def enroll(view: StorageView, method: Method, entity: Entity, ctx: HandlerContext) -> dict[str, str]:
+def enroll(
+    view: StorageView, method: Method, entity: Entity, ctx: HandlerContext, *, unconfirmed: bool = False
+) -> dict[str, str]:
     """Generate and store an entity's TOTP secret, and return the data for its authenticator app."""
     account = entity.aliases[0].name if entity.aliases else entity.name
     key = Key(
@@ -304,21 +322,23 @@ def enroll(view: StorageView, method: Method, entity: Entity, ctx: HandlerContex
         skew=method.skew,
         created=ctx.now,
     )
-    factors.put(view, entity.id, method.id, Factor(key=key))
+    factors.put(view, entity.id, method.id, Factor(key=key, unconfirmed=unconfirmed or msgspec.UNSET))
     return key.to_response(method.qr_size)
 
 
 async def _destroy(ctx: HandlerContext, tree: StorageView) -> Response:
-    view, method, entity = await _resolve(ctx, tree, ctx.data["entity_id"])
+    view, method, entity = await _resolve(ctx, tree, ctx.data["entity_id"], ctx.data["method_id"])
     if await factors.load(view, entity.id, method.id) is not None:
         view.delete(factors.factor_path(entity.id, method.id))
     return Response()
 
 
-async def _resolve(ctx: HandlerContext, tree: StorageView, entity_id: str) -> tuple[StorageView, Method, Entity]:
+async def _resolve(
+    ctx: HandlerContext, tree: StorageView, entity_id: str, method_id: str
+) -> tuple[StorageView, Method, Entity]:
     """Return the identity store, the requested method and the entity. Raises InvalidArgument."""
     assert isinstance(tree, Transaction)
-    method = (await EffectiveMfaSettings.of(tree, ctx.scope)).method(ctx.data["method_id"])
+    method = (await EffectiveMfaSettings.of(tree, ctx.scope)).method(method_id)
     if method is None:
         raise InvalidArgument("no such method: see identity/mfa/method", field="method_id")
     view = tree.view(identity_prefix(ctx.scope))

@@ -235,11 +235,39 @@ async def test_self_enrollment_at_login_when_allowed() -> None:
     answer = await person.login()
     assert waits_for(answer)["mfa_constraints"]["people"]["any"][0]["self_enrollment_enabled"]
     person.key = key_of((await node.ask("update", path, asked, token=""))["url"])
-    with pytest.raises(PermissionDenied, match="already enrolled"):
-        await node.ask("update", path, asked, token="")
+    lost = person.code()
+    person.key = key_of((await node.ask("update", path, asked, token=""))["url"])  # no code has confirmed the first
+    with pytest.raises(PermissionDenied, match="code is wrong"):
+        await person.validate(answer, lost)
     with pytest.raises(InvalidArgument, match="no pending login"):
         await node.ask("update", path, {**asked, "mfa_request_id": person.method}, token="")
     token_of(await person.validate(answer, person.code()))
+    with pytest.raises(PermissionDenied, match="already enrolled"):
+        await node.ask("update", path, asked, token="")
+
+
+async def test_unconfirmed_enrollment_denies_self_enrollment_in_another_method() -> None:
+    person = await alice(enrolled=False)
+    node, path = person.node, "identity/mfa/method/totp"
+    settings = {"issuer": "Acme", "enable_self_enrollment": True}
+    first, second = [(await node.ask("update", path, settings))["method_id"] for _ in range(2)]
+    await node.ask("update", "identity/mfa/login-enforcement/people", {"mfa_method_ids": [first, second]})
+    login = {"mfa_request_id": waits_for(await person.login())["mfa_request_id"]}
+    await node.ask("update", f"{path}/self-enroll", {**login, "mfa_method_id": first}, token="")
+    with pytest.raises(PermissionDenied, match="already enrolled"):
+        await node.ask("update", f"{path}/self-enroll", {**login, "mfa_method_id": second}, token="")
+
+
+async def test_only_a_token_that_may_reset_enrollments_sees_them() -> None:
+    person = await alice()
+    node, path = person.node, "identity/mfa/method/totp"
+    of_alice = {"entity_id": (await node.ask("list", "identity/entity/id"))["keys"][0]}
+    assert (await node.ask("list", path, of_alice))["key_info"][person.method]["enrollment"] == "enrolled"
+    await node.ask("update", "sys/policies/acl/lister", {"policy": f'path "{path}" {{ capabilities = ["list"] }}'})
+    token = await node.token_by("auth/token/create", {"policies": ["lister"]})
+    assert "enrollment" not in (await node.ask("list", path, token=token))["key_info"][person.method]
+    with pytest.raises(PermissionDenied, match="admin-destroy"):
+        await node.ask("list", path, of_alice, token=token)
 
 
 async def test_self_enrollment_is_denied_with_existing_factor() -> None:
