@@ -69,6 +69,19 @@ URI_HEADER = ":path"
 """The audited header that holds the request's URI if it has a query. HTTP/2 has the same name for it."""
 
 
+class Precondition(Redacted, frozen=True, kw_only=True, omit_defaults=True):
+    """What a read must return for a write to be applied (`pipeline/preconditions.py`)."""
+
+    path: str
+    """The path of the read, in the namespace of the write."""
+    data: dict[str, Any] = {}  # noqa: RUF012
+    """The parameters of the read."""
+    fields: tuple[str, ...] = ()
+    """The response fields that count; empty for all."""
+    digest: str = ""
+    """The digest of those fields; empty if the read must find no object."""
+
+
 class Request(msgspec.Struct, frozen=True, kw_only=True):
     """One operation on one path.
 
@@ -123,6 +136,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     """Reject the write if it would reset a stored restriction that it omits (`pipeline/restriction_guard.py`)."""
     has_final_slash: bool = False
     """The client wrote the path of this write with a final slash (`pipeline/final_slash.py`)."""
+    precondition: Precondition | None = None
+    """Reject the write unless an object is still as the client saw it."""
 
     @property
     def is_retry(self) -> bool:

@@ -37,6 +37,7 @@ from holdfast.core.pipeline.final_slash import check_final_slash
 from holdfast.core.pipeline.idempotency import fingerprint
 from holdfast.core.pipeline.intake import Intake, audit_error
 from holdfast.core.pipeline.postprocess import ignored_parameters_warning
+from holdfast.core.pipeline.preconditions import uncheckable
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.plugin import Caller, Operation
 from holdfast.core.plugin.internal.contract import ActionContext, Guard
@@ -134,6 +135,8 @@ class ActionRunner:
     async def _dispatch(self, request: Request, declared: DeclaredAction) -> Response:
         action = declared.action.select(request)
         declared = dataclasses.replace(declared, action=action)
+        if request.precondition is not None:
+            raise uncheckable("a node operation runs outside a transaction")
         if request.wrap_ttl_s:
             raise Unimplemented(
                 "the response of a node operation cannot be wrapped: send the request without a wrap TTL"

@@ -26,6 +26,7 @@ from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS, pass_fen
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.logins import LoginAttempt, Logins
 from holdfast.core.pipeline.postprocess import Postprocessor
+from holdfast.core.pipeline.preconditions import check_precondition
 from holdfast.core.pipeline.restriction_guard import run_guarded
 from holdfast.core.pipeline.secondary import SecondaryWrites, check_approval_unused, check_use_left, count_use
 from holdfast.core.pipeline.side_effects import SideEffectRunner
@@ -331,7 +332,7 @@ class WritePath:
         call.trail.issued_token = None  # that of an earlier evaluation
         if call.request.unique_name:
             await self._stages.unique_names.check(admitted.target.txn, admitted.route, is_remote=call.is_remote)
-        result = await run_guarded(admitted)
+        result = await self._run_checked(admitted)
         if result.resume is None:
             return admitted, result
         call.wrapping_token = result.resume.wrapping_token
@@ -340,7 +341,12 @@ class WritePath:
             self._stages.check_disk_space()
         if approved.route.spec.action is not None:  # the action runs after this commit
             return approved, Response(granted=msgspec.msgpack.encode(result.resume.request))
-        return approved, await run_guarded(approved)
+        return approved, await self._run_checked(approved)
+
+    async def _run_checked(self, admitted: Admitted) -> Response:
+        if (precondition := admitted.target.call.request.precondition) is not None:
+            await check_precondition(self._stages.admission, admitted, precondition)
+        return await run_guarded(admitted)
 
 
 def _only_reads(admitted: Admitted) -> bool:

@@ -358,6 +358,7 @@ class Texts(Field):
                 f"{name} has only blank entries, and an empty list would not restrict anything: check for an unset"
                 ' variable, or send [] or "" if the list should be empty',
                 field=name,
+                details={"blank_list": name},
             )
         return True
 

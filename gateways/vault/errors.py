@@ -136,7 +136,7 @@ _LOGINS: Mapping[str, tuple[str, int | None]] = {
 }
 """The phrase and status of a failed login, by auth method type."""
 
-_PUBLIC_DETAILS = ("mfa_method", "line", "column")
+_PUBLIC_DETAILS = ("mfa_method", "line", "column", "precondition", "blank_list")
 
 _USERINFO = Routes("identity: oidc/provider/{name}/userinfo")
 """The OIDC UserInfo endpoint, whose clients understand only OAuth 2.0 errors (RFC 6750, section 3)."""
@@ -179,6 +179,8 @@ def _error_header(error: HoldfastError) -> tuple[bytes, bytes]:
 
 def _find_vault_phrase(error: HoldfastError, route: ResolvedRoute, *, writes: bool) -> tuple[str, int | None]:
     """Return Vault's phrase for an error, or "", and its status if that differs from the class's."""
+    if "precondition" in error.details:  # Vault has none
+        return "", error.http_status
     if isinstance(error, Sealed | Uninitialized):
         return "Vault is sealed", None
     if isinstance(error, Unauthenticated):

@@ -38,6 +38,7 @@ from holdfast.gateways.vault.errors import error_response
 from holdfast.gateways.vault.events import SUBSCRIBE, SUBSCRIBE_ENTRY, EventStreams, close_with
 from holdfast.gateways.vault.health import health_response
 from holdfast.gateways.vault.monitor import MONITOR_ENTRY, MONITOR_PATH, stream_log
+from holdfast.gateways.vault.preconditions import parse_precondition, with_precondition
 from holdfast.gateways.vault.requests import (
     WITH_BODY,
     VaultRequest,
@@ -232,13 +233,21 @@ class VaultGateway:
         if parsed.path == HEALTH_PATH and parsed.operation is Operation.READ:
             health = await self._handle(request_of(call, Operation.READ, HEALTH_PATH))
             return health_response(adapt_fields(parsed.route, health.data or {}), parsed.data)
-        reads = parsed.operation is Operation.READ
+        as_stored = parsed.operation is Operation.READ and not parsed.observed
         parsed, call = with_wrapping_token(parsed, call)
         request = request_of(
-            call, parsed.operation, parsed.path, parsed.data, needs=parsed.read_form, vault_api=True, as_stored=reads
+            call,
+            parsed.operation,
+            parsed.path,
+            parsed.data,
+            needs=parsed.read_form,
+            vault_api=True,
+            as_stored=as_stored,
         )
-        if parsed.has_final_slash:
-            request = msgspec.structs.replace(request, has_final_slash=True)
+        if parsed.has_final_slash or parsed.precondition:
+            request = msgspec.structs.replace(
+                request, has_final_slash=parsed.has_final_slash, precondition=parsed.precondition
+            )
         try:
             # The proxy's check waits for a leader itself. A retry could reach the deadline, which is a denial.
             if parsed.path in _UNCOUNTED or request.needs == CACHE_CHECK:
@@ -256,7 +265,7 @@ class VaultGateway:
             return build_response(status, Operation.READ, parsed.route, call.id)  # a repeated share is not an error
         if not parsed.route.engine:
             parsed = msgspec.structs.replace(parsed, route=await self._resolve_again(parsed.route))
-        response = adapt_response(response, parsed.operation, parsed.route)
+        unadapted, response = response, adapt_response(response, parsed.operation, parsed.route)
         if parsed.is_java_revocation:
             response = adapt_revocation_for_java(response)
         if (
@@ -266,8 +275,13 @@ class VaultGateway:
         ):
             response = msgspec.structs.replace(response, mount_type="")
         if is_expensive(response):
-            return await json_worker.run(_encode, response, parsed, call)
-        return _encode(response, parsed, call)
+            reply = await json_worker.run(_encode, response, parsed, call)
+        else:
+            reply = _encode(response, parsed, call)
+        if parsed.observed:
+            observe = partial(with_precondition, reply, request, unadapted)
+            return await json_worker.run_if(is_expensive(response), observe, parsed.observed)
+        return reply
 
     async def _is_cacheable(self, parsed: VaultRequest, call: Call, response: Response) -> bool:
         if not proxy_cache.is_checkable(parsed, call, response):
@@ -322,6 +336,10 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, route: ResolvedR
         parsed = proxy_cache.as_check(parsed)
     elif route.engine == "sys" and route in _LEASE_REVOCATIONS and user_agent(scope).startswith(b"Java"):
         parsed = msgspec.structs.replace(parsed, is_java_revocation=True)
+    if "observed" in headers and parsed.operation is Operation.READ:
+        parsed = msgspec.structs.replace(parsed, observed=headers["observed"])
+    if "precondition" in headers and parsed.operation.writes:
+        parsed = msgspec.structs.replace(parsed, precondition=parse_precondition(headers["precondition"], parsed.path))
     authorization = headers.get("authorization", "")
     if parsed.data.get("authorization") == "Negotiate" and route in _LOGIN:
         # A browser sends its ticket only by repeating a request that got the challenge, which a read returns.

@@ -14,7 +14,7 @@ from holdfast.common.json_codec import parse_object, request_bytes_max
 from holdfast.common.padded_base64 import decode_padded
 from holdfast.common.unpadded_base64 import STANDARD, decode_unpadded
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
-from holdfast.core.request import Operation
+from holdfast.core.request import Operation, Precondition
 from holdfast.gateways.asgi import Scope
 from holdfast.gateways.common.call import (
     Call,
@@ -65,6 +65,8 @@ _HEADERS = {
     b"x-holdfast-request-id": "request_id",
     b"x-holdfast-request-age-ms": "request_age",
     b"x-holdfast-consistency": "consistency",
+    b"x-holdfast-observe": "observed",
+    b"x-holdfast-precondition": "precondition",
 }
 _OPTIONAL_METADATA = frozenset(_HEADERS.values()) - {"token", "content_type", "accept", "stay", "modified_since"}
 
@@ -89,6 +91,9 @@ class VaultRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The request revokes leases, and comes from one of the JDK's HTTP clients."""
     has_final_slash: bool = False
     """See `Request.has_final_slash`."""
+    observed: str = ""
+    """For a read, the header X-Holdfast-Observe (`preconditions.py`)."""
+    precondition: Precondition | None = None
 
     def __repr__(self) -> str:
         return f"<VaultRequest {self.operation}>"

@@ -14,7 +14,7 @@ from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Outc
 from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, is_expensive_value, loads
 from holdfast.core import response_codec
-from holdfast.core.request import AuditedHeader, Consistency, Operation, Request, RequestId, Response
+from holdfast.core.request import AuditedHeader, Consistency, Operation, Precondition, Request, RequestId, Response
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.decoding import MALFORMED
@@ -61,6 +61,8 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     plugin_headers: tuple[tuple[str, str], ...] = ()
     keeps_restrictions: bool = False
     has_final_slash: bool = False
+    precondition: Precondition | None = None
+    """A leader of release 0.9.0 rejects it as an unknown field, and so never applies the write unchecked."""
     has_empty_filter: bool = False
     unverified: bool = False
     """This field and the previous one are ignored. Release 0.9.0 sends them."""

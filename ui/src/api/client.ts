@@ -75,7 +75,7 @@ export interface Options {
   /** Return a response that is not a JSON object as a `FileBody`, instead of throwing. */
   acceptsFile?: boolean;
   /** Receives a successful response even if the session has ended or the namespace has changed meanwhile. */
-  onResponse?: (body: JsonObject) => void;
+  onResponse?: (body: JsonObject, headers: Headers) => void;
 }
 
 export class FileBody {
@@ -100,6 +100,10 @@ export async function send(method: string, path: string, options: Options = {}):
   // The browser would resolve these segments, and so send the request to a different path than the screen shows.
   if (path.split("/").some((segment) => segment === "." || segment === "..")) {
     throw new ApiError(400, 'A path cannot contain the segments "." or "..".', path);
+  }
+  // The node would redirect to the path without the empty segment, which is reported like a network failure.
+  if (path.startsWith("/") || path.includes("//")) {
+    throw new ApiError(400, "A name cannot start with a slash, or contain two in a row.", path);
   }
   const { body, token = session.value?.token, namespace = currentNamespace() } = options;
   const search = new URLSearchParams();
@@ -154,7 +158,10 @@ export async function errorOf(response: Response, path: string): Promise<ApiErro
   const fallback =
     response.status === 404 ? `Nothing exists at ${path}.` : `The node returned HTTP ${response.status}.`;
   const details = Object.fromEntries(new URLSearchParams(response.headers.get("X-Holdfast-Error") ?? ""));
-  return new ApiError(response.status, errors || fallback, path, body, details);
+  const blankList =
+    details.blank_list &&
+    `The list of ${details.blank_list.replaceAll("_", " ")} has only spaces or commas. Add an entry, or empty the field to restrict nothing.`;
+  return new ApiError(response.status, blankList || errors || fallback, path, body, details);
 }
 
 /** Return the MFA method whose code a denied request lacks. */
@@ -259,7 +266,7 @@ async function requestOnce<T>(method: string, path: string, options: Options): P
   const body = response.status === 204 ? warningsOf(response) : parseBody(new TextDecoder().decode(bytes));
   if (!body && options.acceptsFile) return new FileBody(new Blob([bytes])) as T;
   if (!body) throw new ApiError(502, "The response is not a JSON object. Check the proxy in front of the node.", path);
-  options.onResponse?.(body);
+  options.onResponse?.(body, response.headers);
   return body as T;
 }
 
