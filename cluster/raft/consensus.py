@@ -106,7 +106,7 @@ class Contact(NamedTuple):
     recovery_age_s: float = math.inf
     """At least how long ago the cluster was recovered from quorum loss without this node, if it knows of that."""
     is_in_doubt: bool = False
-    """Whether a member has not answered since the latest `confirm_contact`, and no client has written since."""
+    """Whether a member has not answered since the latest `doubt_members`, and no client has written since."""
 
 
 class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -245,6 +245,10 @@ class Consensus(Protocol):
 
     def confirm_contact(self) -> None:
         """Ask the members for new proofs of contact, until they arrive or this node is sealed. See `Contact`."""
+        ...
+
+    def doubt_members(self) -> None:
+        """Ask the members whether one was recovered, until `Contact.is_in_doubt` ends. `confirm_contact` does too."""
         ...
 
     def is_outdated(self) -> bool:

@@ -374,6 +374,9 @@ class RaftNode:
     def confirm_contact(self) -> None:
         self._started().confirm_contact()
 
+    def doubt_members(self) -> None:
+        self._started().doubt_members()
+
     def set_abandoned(self, *, is_abandoned: bool) -> None:
         self._started().set_abandoned(is_abandoned=is_abandoned)
 

@@ -378,6 +378,11 @@ class Raft(Chassis):
         self._waking.begin(self._clock())
         self._request_maintenance()
 
+    def doubt_members(self) -> None:
+        """See `Consensus.doubt_members`."""
+        self._waking.doubt(self._clock(), self.log.last_index)
+        self._request_maintenance()
+
     def set_abandoned(self, *, is_abandoned: bool) -> None:
         """See `Consensus.set_abandoned`."""
         self.log.record_abandoned(is_abandoned=is_abandoned)

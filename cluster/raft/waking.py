@@ -24,9 +24,10 @@ class Waking:
         """Whether `step` has work to do."""
         self.is_current = True
         """Whether this node has applied a commit index that a leader confirmed since then."""
-        self._current_index = 0
+        self._doubted_s = -math.inf
+        self._doubted_index = math.inf
         self.is_in_doubt = False
-        """Whether a member that has not answered since then may have been recovered, and no client has written here."""
+        """Whether a member that has not answered may have been recovered, and no client has written here since."""
 
     def begin(self, now_s: float) -> None:
         """Discard the earlier proofs, and ask for new ones."""
@@ -36,6 +37,11 @@ class Waking:
         self._majority.expedite()
         self.is_active = True
         self.is_current = False
+        self.doubt(now_s, math.inf)  # until the barrier has passed
+
+    def doubt(self, now_s: float, index: float) -> None:
+        """Be in doubt until every member has answered from now on, or a client's write follows the entry `index`."""
+        self._doubted_s, self._doubted_index = now_s, index
         self.is_in_doubt = True
 
     def cancel(self) -> None:
@@ -66,13 +72,12 @@ class Waking:
                 self._barrier = self._barriers.add(self._passed)
 
     def settle_doubt(self, last_request_index: int) -> None:
-        """End the doubt once every member has answered, or a client's write follows what this node had to catch up."""
-        has_written = self.is_current and last_request_index > self._current_index
-        if has_written or self._majority.have_all_answered(self._began_s):
+        """End the doubt if one of the conditions of `doubt` holds."""
+        if last_request_index > self._doubted_index or self._majority.have_all_answered(self._doubted_s):
             self.is_in_doubt = False
 
     def _passed(self, result: int | HoldfastError) -> None:
         self._barrier = None
         if not isinstance(result, HoldfastError):
             self.is_current = True
-            self._current_index = result
+            self._doubted_index = result

@@ -478,7 +478,7 @@ class QuorumGuard:
             self._consensus.set_abandoned(is_abandoned=False)
         else:
             self._is_on_probation = True
-            self._consensus.confirm_contact()
+            self._consensus.doubt_members()
         if self._watch is not None:
             now_s = self._runtime.monotonic()
             contact = self._consensus.contact()

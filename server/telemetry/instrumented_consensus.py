@@ -104,6 +104,9 @@ class InstrumentedConsensus(Consensus):
     def is_outdated(self) -> bool:
         return self._inner.is_outdated()
 
+    def doubt_members(self) -> None:
+        self._inner.doubt_members()
+
     def set_abandoned(self, *, is_abandoned: bool) -> None:
         self._inner.set_abandoned(is_abandoned=is_abandoned)
 

@@ -280,6 +280,9 @@ class LocalConsensus:
     def is_outdated(self) -> bool:
         return self.outdated is not Outdated.NO
 
+    def doubt_members(self) -> None:
+        pass
+
     def set_abandoned(self, *, is_abandoned: bool) -> None:
         self.is_abandoned = is_abandoned
 

@@ -141,6 +141,10 @@ class Front:
         """See Consensus."""
         self.process.machine.confirm_contact()
 
+    def doubt_members(self) -> None:
+        """See Consensus."""
+        self.process.machine.doubt_members()
+
     def is_outdated(self) -> bool:
         """See Consensus."""
         return self.process.machine.outdated.state is not Outdated.NO
