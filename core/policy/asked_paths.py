@@ -24,6 +24,7 @@ from holdfast.core.mounts.table import MountTable, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin.names import scan
 from holdfast.core.policy.acl import Acl
+from holdfast.core.policy.evaluation import operation_spec
 from holdfast.core.policy.kv_paths import SECRETS_FOLDER, locate_kv_path, resolve_api_path
 from holdfast.core.request import Operation
 from holdfast.proto.errors import InvalidArgument, NotFound, Unimplemented
@@ -164,10 +165,9 @@ async def _has_routes_only_below(
 
     def is_routed(inner: str) -> bool:
         try:
-            find(table, inner, operation, place.scope)
+            return operation_spec(find(table, inner, operation, place.scope), operation) is not None
         except InvalidArgument, NotFound, Unimplemented:
             return False
-        return True
 
     return not is_routed(place.path) and is_routed(f"{place.path}/{ANY_NAME}")
 
