@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 from playwright.sync_api import expect
-from support.clients.browser import Api, Ui
+from support.clients.browser import PHONE, Api, Ui
 from support.processes.running import Running, running_cluster
 
 POLICY = """path "ledger/data/*" {
@@ -106,7 +106,6 @@ def test_audit_search_reports_unavailable_node(ui: Ui, running: Running, leaked:
         running.unseal(follower)
 
 
-@pytest.mark.exhaustive
 @pytest.mark.usefixtures("leaked")
 def test_policy_impact_preview_lists_denied_requests(ui: Ui, api: Api) -> None:
     page = ui.open("/policies/view/ledger-reader")
@@ -116,6 +115,8 @@ def test_policy_impact_preview_lists_denied_requests(ui: Ui, api: Api) -> None:
     expect(rows).to_have_count(1)
     expect(rows).to_contain_text("Newly deniedread ledger/data/stripe")
     ui.check("policy-impact")
+    page.set_viewport_size(PHONE)
+    ui.expect_text("token-ledger-app")
     assert api.read("sys/policies/acl/ledger-reader")["policy"] == POLICY
 
 

@@ -48,6 +48,8 @@ def test_topology_shows_leader_and_sealed_follower(ui: Ui, running: Running) -> 
         ui.check("cluster-sealed")
         ui.open("/cluster", node=leader)
         expect(topology_node(page, follower.node_id)).to_contain_text("Sealed")
+        link = page.get_by_role("link", name=f"Unseal {follower.node_id}")
+        expect(link).to_have_attribute("href", f"https://{follower.api_address}/ui/")
     finally:
         running.unseal(follower)
 

@@ -43,11 +43,23 @@ def test_team_task_grants_access_to_members_only(ui: Ui, guided: Guided) -> None
     assert guided.read("payments/data/stripe", token=bob)["data"] == {"key": "1"}
     assert guided.status("payments/data/stripe", token=eve) == 403
 
+    # A second run adds a member, and keeps the others.
+    guided.preview("team", inputs | {"Usernames": "bob eve"})
+    ui.expect_text("keeps these members: ann")
+    guided.apply()
+    for token in (ann, bob, eve):
+        assert guided.status("payments/data/stripe", token=token) == 200
+
     guided.write("identity/group/name/payments", {"policies": ["other"]})
     guided.run_check(result="Existing policies: other")
     guided.preview("team", inputs | {"Team name": "web", "Usernames": "bbo"})
     ui.expect_text("userpass/ has no user bbo")
     guided.expect_blocked()
+
+    guided.write("sys/person-removal/start", {"person": "eve"})
+    ui.click("Change the inputs")
+    ui.fill("Usernames", "eve")
+    guided.submit("Preview", "eve has been removed")
 
 
 def test_task_keeps_object_created_after_preview(ui: Ui, guided: Guided) -> None:

@@ -231,3 +231,17 @@ def test_database_credentials_are_generated_on_request_and_revoked_with_lease(ui
         ui.expect_text("No active leases")
         with pytest.raises(psycopg.OperationalError, match="authentication failed"):
             psycopg.connect(host="127.0.0.1", port=database.port, **login)
+
+
+def test_certificates_open_on_the_issuing_ca_and_link_its_crl(ui: Ui, api: Api) -> None:
+    api.write("sys/namespaces/two-tiers")
+    api.write("two-tiers/sys/mounts/pki-root", {"type": "pki"})
+    api.write("two-tiers/sys/mounts/pki", {"type": "pki"})
+    issued = api.write("two-tiers/pki/root/generate/internal", {"common_name": "Issuing", "key_type": "ec"})
+    page = ui.open("/certificates?namespace=two-tiers")
+    expect(page.get_by_label("Secrets engine")).to_have_value("pki")
+    ui.click("Issuers")
+    with page.expect_download() as download:
+        page.get_by_role("link", name="/crl/der").click()
+    crl = x509.load_der_x509_crl(download.value.path().read_bytes())
+    assert crl.is_signature_valid(x509.load_pem_x509_certificate(issued["certificate"].encode()).public_key())

@@ -1,9 +1,13 @@
 """The removal of a person from their entity's page."""
 
 import re
+from typing import Any
 
+import psycopg
+import pytest
 from playwright.sync_api import expect
 from support.clients.browser import Api, Ui
+from support.servers.postgres import CREATION, postgres
 
 CREATE = 'path "auth/token/create-orphan" { capabilities = ["update", "sudo"] }'
 
@@ -80,3 +84,48 @@ def test_removed_person_is_marked_in_their_group_and_on_their_held_request(ui: U
 
     ui.open("/approvals", token=approver["client_token"])
     ui.expect_text("This person has been removed")
+
+
+def log_in(api: Api, name: str, policy: str) -> Any:
+    """Log a new user in, through an auth method of their own."""
+    api.write(f"sys/policies/acl/{name}", {"policy": policy})
+    api.write(f"sys/auth/{name}s", {"type": "userpass"})
+    api.write(f"auth/{name}s/users/{name}", {"password": "a-long-password", "token_policies": name})
+    return api.request("POST", f"auth/{name}s/login/{name}", {"password": "a-long-password"})["auth"]
+
+
+def test_removal_drops_database_users_and_outlasts_the_alias(ui: Ui, api: Api) -> None:
+    login = log_in(api, "analyst", 'path "leaver-db/creds/reader" { capabilities = ["read"] }')
+    with postgres() as database:
+        api.write("sys/mounts/leaver-db", {"type": "database"})
+        api.write("leaver-db/config/main", database.config)
+        api.write("leaver-db/roles/reader", {"db_name": "main", "creation_statements": CREATION})
+        user = api.read("leaver-db/creds/reader", token=login["client_token"])
+        database.connect(user["username"], user["password"]).close()
+
+        page = ui.open(f"/identity/entities/{login['entity_id']}/removal")
+        expect(page.get_by_role("table", name="What they hold")).to_contain_text("leaver-db/creds/reader")
+        ui.click("Remove")
+        ui.click("Remove")
+        ui.expect_text("The removal is complete")
+        with pytest.raises(psycopg.OperationalError, match="authentication failed"):
+            database.connect(user["username"], user["password"])
+
+    ui.open(f"/identity/entities/{login['entity_id']}")
+    ui.click("Remove the alias analyst")
+    with page.expect_response("**/identity/entity-alias/id/*"):
+        ui.click("Remove")
+    assert api.send("POST", "auth/analysts/login/analyst", {"password": "a-long-password"}).status in (400, 403)
+
+
+def test_administrator_is_not_offered_her_own_removal(ui: Ui, api: Api) -> None:
+    login = log_in(api, "steward", 'path "*" { capabilities = ["read", "list", "update", "sudo"] }')
+    path = f"/identity/entities/{login['entity_id']}"
+    page = ui.open(path, token="")
+    ui.enter_token(login["client_token"])
+    expect(page.get_by_role("button", name="Edit")).to_be_visible()
+    expect(page.get_by_role("link", name="Remove person")).to_have_count(0)
+    page.goto(f"{page.url}/removal")
+    ui.expect_text("This is your own entity")
+    expect(page.get_by_role("table", name="What they hold")).to_be_visible()
+    expect(page.get_by_role("button", name="Remove", exact=True)).to_have_count(0)

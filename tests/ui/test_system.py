@@ -55,6 +55,12 @@ def test_attention_lists_an_expiring_ca(ui: Ui, api: Api) -> None:
     ui.click("Check again")
     ui.expect_text("Expiring")
     ui.check("attention")
+    table = ui.page.get_by_role("table", name="Items that need attention")
+    expect(table).not_to_contain_text("`")
+    link = table.get_by_role("link", name="pki/issuer/").first
+    assert link.evaluate("(link) => link.getClientRects().length") <= 2, "the lines of the path"
+    link.click()
+    expect(ui.page.get_by_role("heading", name="ca", exact=True)).to_be_visible()
 
 
 def test_capacity_shows_a_failing_destination_only_in_its_namespace(ui: Ui, api: Api) -> None:

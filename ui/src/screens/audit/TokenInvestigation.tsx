@@ -26,6 +26,7 @@ import { encodeCsv } from "../../lib/csv";
 import { download } from "../../lib/download";
 import { withName } from "../../lib/names";
 import { Store } from "../../lib/store";
+import { EntityLink } from "../identity/EntityLink";
 import { type Rule, RuleTable } from "../policies/PolicyList";
 import { revokeAndAnnounce } from "../tokens/revocation";
 import { AuditFrame } from "./AuditLog";
@@ -187,7 +188,7 @@ function Findings({ analysis, subject, onRevoked }: { analysis: Analysis; subjec
         <Details
           items={[
             ["Policies", <PolicyLinks key="policies" names={analysis.policies} />],
-            ["Entity", entity_id && <Link to={`/identity/entities/${entity_id}`}>{entity_id}</Link>],
+            ["Entity", entity_id && <EntityLink key="entity" id={entity_id} />],
             [
               "Expires",
               status !== "valid" ? undefined : analysis.expire_time ? (

@@ -38,6 +38,8 @@ import { STATUSES, type Status, StatusBadge, type Summary, withStatuses } from "
 type Certificate = Summary & { serial: string };
 
 const PAGE_SIZE = 5000;
+/** The usual path of a root CA, such as pki-root. It signs only other CAs. */
+const ROOT_ENGINE = /(^|[-_/])root([-_]?ca)?$/i;
 const VIEWS = ["Valid", "Expiring", "Expired", "Revoked", "All"] as const;
 
 const VIEW_STATUSES: Record<(typeof VIEWS)[number], Status[]> = {
@@ -59,6 +61,7 @@ export function Certificates() {
       icon={FileBadge}
       to="/certificates"
       types={["pki"]}
+      prefer={({ name }) => !ROOT_ENGINE.test(name)}
       task={{ label: "Set up a CA", to: "/guided/ca" }}
     >
       {({ name: mount }) => (

@@ -2,6 +2,7 @@
 import { Download, FileBadge } from "lucide";
 import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
+import { currentNamespace, encodePath } from "../../app/router";
 import { Allowed, Async, Badge, Button, Card, Details, Empty, LinkButton, Table, Time } from "../../components";
 import { download } from "../../lib/download";
 import { StatusBadge, type Summary, statusOf } from "./status";
@@ -54,6 +55,7 @@ function IssuerCard({ mount, id, entry }: { mount: string; id: string; entry: Li
   const issuer = stored.data;
   const own = issuer?.ca_chain_details[0];
   const name = entry.issuer_name || own?.common_name || id;
+  const crl = `${location.origin}/v1/${encodePath([currentNamespace(), path, "crl/der"].filter(Boolean).join("/"))}`;
   const actions = issuer && (
     <>
       <Button
@@ -96,6 +98,14 @@ function IssuerCard({ mount, id, entry }: { mount: string; id: string; entry: Li
                 ["Subject", own?.subject],
                 ["Valid until", own && <Time absolute value={own.not_after} />],
                 ["Serial number", <code key="serial">{entry.serial_number}</code>],
+                [
+                  "CRL",
+                  entry.key_id ? (
+                    <a key="crl" class="wrap" href={crl} download={`${name}.crl`}>
+                      {crl}
+                    </a>
+                  ) : undefined,
+                ],
               ]}
             />
             <Table

@@ -1,6 +1,9 @@
 import { type Envelope, request } from "../../api/client";
 import { useQuery } from "../../api/query";
+import { Link } from "../../app/router";
+import { Advice } from "../../app/ServiceBanner";
 import { Alert, Async, Badge, Button, Card, Empty, Page, Table, Time } from "../../components";
+import { type Mount, useMounts } from "../mounts/mounts";
 
 const ITEMS_MAX = 1000;
 
@@ -52,11 +55,15 @@ async function loadReport(signal: AbortSignal): Promise<Report & { warnings: str
 
 export function Attention() {
   const report = useQuery(loadReport, []);
+  const [engines, methods] = [useMounts("secret"), useMounts("auth")];
+  const reload = () => {
+    for (const query of [report, engines, methods]) query.reload();
+  };
   return (
     <Page
       title="Attention"
       description="Overdue revocations and rotations, fallbacks in use, and what expires within 30 days, in this namespace and below."
-      actions={<Button onClick={report.reload}>Check again</Button>}
+      actions={<Button onClick={reload}>Check again</Button>}
     >
       {report.data?.next && (
         <Alert>
@@ -64,16 +71,44 @@ export function Attention() {
         </Alert>
       )}
       {report.data?.warnings.map((warning) => (
-        <Alert key={warning}>{warning}</Alert>
+        <Alert key={warning}>
+          <Advice text={warning} />
+        </Alert>
       ))}
       <Card flush>
-        <Async query={report}>{({ items }) => <Items rows={items} />}</Async>
+        <Async query={report}>
+          {({ items }) => <Items rows={items} engines={engines.data ?? []} methods={methods.data ?? []} />}
+        </Async>
       </Card>
     </Page>
   );
 }
 
-function Items({ rows }: { rows: Item[] }) {
+type Destination = { to: string; query?: Record<string, string> };
+
+/** Return the screen of an item in this namespace, if it has one. */
+function destinationOf({ path, kind }: Item, engines: Mount[], methods: Mount[]): Destination | undefined {
+  const inside = (prefix: string) => path.slice(prefix.length);
+  if (path.startsWith("identity/entity/id/")) return { to: `/identity/entities/${inside("identity/entity/id/")}` };
+  if (path.startsWith("sys/notifications/")) return { to: "/notifications" };
+  if (path.startsWith("sys/leases/")) return { to: "/leases" };
+  if (path.startsWith("sys/")) return undefined;
+  const method = methods.find(({ name }) => path.startsWith(`auth/${name}/`));
+  const mount = engines.find(({ name }) => path.startsWith(`${name}/`))?.name;
+  if (kind === "lease" && (method || mount)) return { to: "/leases", query: { id: path } };
+  if (!mount) return method && { to: `/auth-methods/${method.name}` };
+  if (kind === "secret") return { to: `/secrets/${mount}/${inside(`${mount}/metadata/`)}` };
+  if (kind === "key") return { to: "/transit", query: { mount, key: inside(`${mount}/keys/`) } };
+  if (kind === "issuer" || kind === "crl") return { to: "/certificates", query: { mount, view: "Issuers" } };
+  return { to: `/engines/${mount}` };
+}
+
+function Items({ rows, engines, methods }: { rows: Item[]; engines: Mount[]; methods: Mount[] }) {
+  const renderPath = (item: Item) => {
+    const destination = destinationOf(item, engines, methods);
+    const path = <code>{item.path}</code>;
+    return <div class="path-cell">{destination ? <Link {...destination}>{path}</Link> : path}</div>;
+  };
   return (
     <Table
       label="Items that need attention"
@@ -81,11 +116,15 @@ function Items({ rows }: { rows: Item[] }) {
       rowKey={(row) => rows.indexOf(row)}
       empty={<Empty title="Nothing that you may list needs attention" />}
       columns={[
-        { header: "Path", cell: (row) => <code>{row.path}</code> },
+        { header: "Path", cell: renderPath },
         { header: "Kind", cell: (row) => row.kind.replace("_", " "), secondary: true },
         { header: "Reason", cell: ({ reason }) => <Badge tone={REASONS[reason].tone}>{REASONS[reason].label}</Badge> },
         { header: "Due", cell: (row) => row.due && <Time value={row.due} /> },
-        { header: "Details", cell: (row) => [row.detail, row.last_error].filter(Boolean).join(": "), secondary: true },
+        {
+          header: "Details",
+          cell: (row) => <Advice text={[row.detail, row.last_error].filter(Boolean).join(": ")} />,
+          secondary: true,
+        },
       ]}
     />
   );

@@ -281,6 +281,11 @@ function Members({ node }: { node: NodeStatus }) {
   );
 }
 
+/** Unseal keys must all reach one node, so this leads to the member's own address. */
+function UnsealLink({ member: { id, sealed, address } }: { member: Member }) {
+  return sealed && address?.startsWith("http") ? <a href={`${address}/ui/`}>Unseal {id}</a> : null;
+}
+
 function MemberTable({ members, onChanged }: { members: Member[]; onChanged: () => void }) {
   const remove = async ({ id }: Member) => {
     await api.write("sys/storage/raft/remove-peer", { server_id: id }, IN_ROOT);
@@ -310,7 +315,9 @@ function MemberTable({ members, onChanged }: { members: Member[]; onChanged: () 
           header: "Actions",
           actions: true,
           cell: (member) =>
-            !member.connected && (
+            member.connected ? (
+              <UnsealLink member={member} />
+            ) : (
               <Allowed path="sys/storage/raft/remove-peer" namespace="">
                 <ConfirmButton
                   small

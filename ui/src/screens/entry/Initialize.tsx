@@ -6,6 +6,7 @@ import { useUnsavedWarning } from "../../app/router";
 import { refreshSeal, type SealStatus } from "../../app/seal";
 import { Alert, Button, Checkbox, Details, Form, MaskedValue, TextField } from "../../components";
 import { download } from "../../lib/download";
+import { formatCount } from "../../lib/format";
 import { Store } from "../../lib/store";
 import { EntryPage } from "./EntryPage";
 
@@ -13,6 +14,8 @@ interface Keys {
   keys: string[];
   root_token?: string;
   verification_nonce?: string;
+  /** How many of the keys unseal a node, if that is known. */
+  threshold?: number;
 }
 
 /** New unseal keys, until the user confirms having saved them. They exist only in memory. */
@@ -23,7 +26,11 @@ export function Initialize({ status }: { status: SealStatus }) {
   const [threshold, setThreshold] = useState("3");
   const initialize = async () => {
     const body = { secret_shares: Number(shares), secret_threshold: Number(threshold) };
-    newKeys.set(await request<Keys>("POST", "sys/init", { body, token: "", namespace: "" }));
+    // The API would replace 0 with its default.
+    if (Object.values(body).some((count) => count < 1))
+      throw new Error("The shares and the threshold must be at least 1.");
+    const keys = await request<Keys>("POST", "sys/init", { body, token: "", namespace: "" });
+    newKeys.set({ ...keys, threshold: body.secret_threshold });
   };
   return (
     <EntryPage
@@ -85,6 +92,7 @@ export function SaveKeys({ keys }: { keys: Keys }) {
   return (
     <EntryPage title="Save the keys" wide>
       <Alert tone="warning" title="These keys are shown only once">
+        {keys.threshold && `Unsealing needs ${keys.threshold} of ${formatCount(keys.keys.length, "share")}. `}
         Give each share to a different person. Without enough shares, nobody can recover the data.
         {keys.verification_nonce && " They take effect after they are verified on the Rekey page."}
       </Alert>

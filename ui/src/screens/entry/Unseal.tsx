@@ -5,15 +5,22 @@ import { Alert, Button, Checkbox, Form, TextField, toast } from "../../component
 import { EntryPage } from "./EntryPage";
 
 interface UnsealResponse {
+  progress: number;
   members?: { node_id: string; unsealed: boolean; already: boolean; reason: string }[];
 }
 
-async function sendUnseal(body: object): Promise<void> {
+/** Return the number of shares that the node has afterwards. */
+async function sendUnseal(body: object): Promise<number> {
   try {
-    const { members } = await request<UnsealResponse>("POST", "sys/unseal", { body, token: "", namespace: "" });
+    const { members, progress } = await request<UnsealResponse>("POST", "sys/unseal", {
+      body,
+      token: "",
+      namespace: "",
+    });
     for (const member of members ?? []) {
       if (!member.unsealed && !member.already) toast(`${member.node_id} is still sealed: ${member.reason}`, "danger");
     }
+    return progress;
   } finally {
     await refreshSeal();
   }
@@ -22,9 +29,11 @@ async function sendUnseal(body: object): Promise<void> {
 export function Unseal({ status }: { status: SealStatus }) {
   const [share, setShare] = useState("");
   const [cluster, setCluster] = useState(true);
-  const submit = () => {
+  const submit = async () => {
     setShare("");
-    return sendUnseal({ key: share.trim(), cluster });
+    const progress = await sendUnseal({ key: share.trim(), cluster });
+    if (progress > 0 && progress === status.progress)
+      throw new Error("This share was entered already. Enter another one.");
   };
   return (
     <EntryPage

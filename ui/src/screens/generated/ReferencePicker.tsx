@@ -1,3 +1,4 @@
+import { RemovedBadge } from "../../components";
 import { matchesFilter, splitList } from "../../lib/text";
 import { type Reference, useTargets } from "./references";
 
@@ -33,7 +34,7 @@ export function ReferencePicker({ reference, multiple, text, onChange }: Referen
       <div class="chips">
         {targets
           .filter((target) => shown.has(target))
-          .map(({ value, name }) => (
+          .map(({ value, name, removed }) => (
             <button
               key={value}
               type="button"
@@ -43,6 +44,7 @@ export function ReferencePicker({ reference, multiple, text, onChange }: Referen
             >
               <span class="visually-hidden">{reference.noun} </span>
               {name}
+              <RemovedBadge person={{ removed }} />
             </button>
           ))}
         {matching.length > OFFERED_MAX && (

@@ -2,6 +2,7 @@
 import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { session } from "../../app/session";
+import { withName } from "../../lib/names";
 
 /** `Reference` in core/plugin/presentation.py describes the fields. Here, `path` is a whole API path. */
 export interface Reference {
@@ -18,6 +19,8 @@ export interface Reference {
 export interface Target {
   value: string;
   name: string;
+  /** Whether it is the entity of a removed person. */
+  removed?: boolean;
 }
 
 const TARGETS_MAX = 1000;
@@ -30,7 +33,10 @@ async function load({ path, name_field = "", value_field }: Reference, signal: A
     return Object.entries(objects).map(([name, info]) => ({ name, value: info[value_field] ?? "" }));
   }
   const { keys, key_info } = await api.list<Info>(path, { signal, query: { limit: TARGETS_MAX } });
-  return keys.map((value) => ({ value, name: key_info?.[value]?.[name_field] || value }));
+  return keys.map((value) => {
+    const info = key_info?.[value];
+    return { value, name: withName(info?.[name_field] || value, info?.readable_name), removed: Boolean(info?.removed) };
+  });
 }
 
 /** Return the objects to offer, and a test that is true only for a name that is known not to exist. */
@@ -40,7 +46,7 @@ export function useTargets(reference: Reference): { targets: Target[]; isMissing
     [reference.path],
   );
   const unlisted = (reference.built_in ?? []).filter((name) => !listed?.some(({ value }) => value === name));
-  const all = [...unlisted.map((value) => ({ value, name: value })), ...(listed ?? [])];
+  const all: Target[] = [...unlisted.map((value) => ({ value, name: value })), ...(listed ?? [])];
   const isFolder = ({ value }: Target) => value.endsWith("/");
   const isMissing = (typed: string) => {
     if (!listed || listed.length >= TARGETS_MAX || (reference.globs && typed.includes("*"))) return false;

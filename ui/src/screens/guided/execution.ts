@@ -54,7 +54,7 @@ function matches(wanted: Value, found: Json | undefined, outputs: Outputs): bool
 
 /** Return the status of a step. If its object exists, add its output to `outputs`. */
 async function inspect(step: Step, outputs: Outputs): Promise<Status> {
-  const found = await probeOf(step).find();
+  const found = await probeOf(step).find(outputs);
   if (!found) return { state: "missing", messages: [] };
   const messages = entriesOf(step.expected ?? step.body)
     .filter(([name, wanted]) => !matches(wanted, found[name], outputs))

@@ -34,7 +34,8 @@ export const CREATE_OR_UPDATE: Capability[] = ["create", "update"];
 /** Finds an object without changing anything. */
 export interface Probe {
   needs: Need[];
-  find: () => Promise<JsonObject | undefined>;
+  /** `outputs` has those of the earlier steps whose objects exist. */
+  find: (outputs?: Outputs) => Promise<JsonObject | undefined>;
 }
 
 /** One write request. */

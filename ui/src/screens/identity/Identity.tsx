@@ -5,6 +5,7 @@ import { api, isDenied } from "../../api/client";
 import { usePages } from "../../api/paging";
 import { useCapabilities, useQuery } from "../../api/query";
 import { href, Link, navigate } from "../../app/router";
+import { useSession } from "../../app/session";
 import {
   Allowed,
   AllowedUnder,
@@ -33,11 +34,13 @@ import { matchesFilter } from "../../lib/text";
 import { GeneratedForm, requireAbsent } from "../generated/ObjectForm";
 import { Aliases, Members } from "./Relations";
 import {
-  findId,
+  aliasesOf,
+  findPrincipal,
   type IdentityKind,
   KINDS,
   labelOf,
   listPage,
+  namesOf,
   PAGE_SIZE,
   type Principal,
   type Summary,
@@ -61,7 +64,6 @@ export function PrincipalList({ kind }: { kind: IdentityKind }) {
   const path = `identity/${kind}/name/${newName?.trim()}`;
   const close = () => setNewName(undefined);
   const open = (id: unknown) => navigate(href(`${screen}/${id}`));
-  const aliasesOf = ({ aliases, alias }: Summary) => aliases ?? (alias ? [alias] : []);
   const actions = (
     <>
       <LinkButton to="/engines/identity">MFA and OIDC settings</LinkButton>
@@ -84,7 +86,7 @@ export function PrincipalList({ kind }: { kind: IdentityKind }) {
               label={title}
               rows={loaded
                 .flat()
-                .filter((row) => matchesFilter(filter, labelOf(row), row.id, ...aliasesOf(row).map(({ name }) => name)))
+                .filter((row) => matchesFilter(filter, ...namesOf(row)))
                 .sort((a, b) => labelOf(a).localeCompare(labelOf(b)))}
               rowKey={({ id }) => id}
               empty={<Empty icon={Users} title={filter ? "Nothing matches" : `No ${title.toLowerCase()} yet`} />}
@@ -117,7 +119,7 @@ export function PrincipalList({ kind }: { kind: IdentityKind }) {
         </Async>
         <LoadMore onLoad={pages.loadMore}>The filter covers only the rows loaded so far.</LoadMore>
         {(isDenied(pages.error) || pages.loadMore) && (
-          <OpenByName onOpen={async (name) => open(await findId(kind, name))} />
+          <OpenByName onOpen={async (name) => open((await findPrincipal(kind, name)).id)} />
         )}
       </Card>
       {newName !== undefined && (
@@ -146,6 +148,7 @@ export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) 
   const can = useCapabilities([path]);
   const [editing, setEditing] = useState(false);
   const stored = query.data;
+  const isOwn = useSession()?.user === id;
   const close = () => {
     setEditing(false);
     query.reload();
@@ -167,7 +170,7 @@ export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) 
           Edit
         </Button>
       )}
-      {kind === "entity" && (
+      {kind === "entity" && !isOwn && (
         <Allowed path={`${REMOVAL}/preview`} needs={[["update"], ["sudo"]]}>
           <LinkButton icon={UserX} to={`${screen}/${id}/removal`}>
             {stored.removed ? "Removal" : "Remove person"}

@@ -2,9 +2,8 @@
 import { Plus } from "lucide";
 import { useState } from "preact/hooks";
 import { api } from "../../api/client";
-import { useCapabilities, useQuery } from "../../api/query";
+import { useCapabilities } from "../../api/query";
 import { Link } from "../../app/router";
-import { useSession } from "../../app/session";
 import {
   Allowed,
   Async,
@@ -18,13 +17,14 @@ import {
   TextField,
 } from "../../components";
 import { useMounts } from "../mounts/mounts";
-import { findId, type IdentityKind, KINDS, labelOf, listPage, type Principal } from "./records";
+import { PrincipalField } from "./PrincipalField";
+import { aliasesOf, findPrincipal, type IdentityKind, KINDS, labelOf, type Principal, useDirectory } from "./records";
 
 const NONE = <p class="card-body muted">None</p>;
 
 export function Aliases({ kind, owner, onChanged }: { kind: IdentityKind; owner: Principal; onChanged: () => void }) {
   const [adding, setAdding] = useState(false);
-  const aliases = owner.aliases ?? (owner.alias?.id ? [owner.alias] : []);
+  const aliases = aliasesOf(owner);
   const remove = async (id: string) => {
     await api.delete(`identity/${kind}-alias/id/${id}`);
     onChanged();
@@ -58,7 +58,7 @@ export function Aliases({ kind, owner, onChanged }: { kind: IdentityKind; owner:
                   question={`Remove the alias ${name}?`}
                   onConfirm={() => remove(id)}
                 >
-                  <p>Logins with this name are then no longer linked to {owner.name}.</p>
+                  <p>Logins with this name are then no longer linked to {labelOf(owner)}.</p>
                 </ConfirmButton>
               </Allowed>
             ),
@@ -89,7 +89,7 @@ function AddAlias({
     onAdded();
   };
   return (
-    <ConfirmDialog title={`Add an alias to ${owner.name}`} confirmLabel="Add" onConfirm={add} onClose={onClose}>
+    <ConfirmDialog title={`Add an alias to ${labelOf(owner)}`} confirmLabel="Add" onConfirm={add} onClose={onClose}>
       <TextField
         required
         autoFocus
@@ -126,14 +126,10 @@ interface MembersProps {
 }
 
 export function Members({ title, kind, ids, group, onChanged }: MembersProps) {
-  const limited = useSession()?.limitedUses;
   const [name, setName] = useState<string>();
-  // Without the right to list, or beyond the first page, a member is shown by its ID.
-  const known = useQuery(
-    async (signal) => (ids?.length && !limited ? listPage(kind, undefined, signal) : []),
-    [ids?.length],
-  );
-  const find = (id: string) => known.data?.find((one) => one.id === id);
+  // Without the right to list, a member is shown by its ID.
+  const known = useDirectory(kind, Boolean(ids?.length), ids?.length);
+  const find = (id: string) => known.find((one) => one.id === id);
   const nameOf = (id: string) => labelOf(find(id) ?? { id, name: id });
 
   /** The API replaces the whole list, so start from the current members and not from those on the screen. */
@@ -143,8 +139,9 @@ export function Members({ title, kind, ids, group, onChanged }: MembersProps) {
     onChanged?.();
   };
   const add = async () => {
-    const id = await findId(kind, name?.trim() ?? "");
-    await change((members) => [...new Set([...members, id])]);
+    const member = await findPrincipal(kind, name?.trim() ?? "");
+    if (member.removed) throw new Error(`${labelOf(member)} has been removed. Restore them first.`);
+    await change((members) => [...new Set([...members, member.id])]);
   };
   const groupPath = `identity/group/id/${group?.id}`;
   const editable = useCapabilities(group ? [groupPath] : [])(groupPath, "update");
@@ -199,7 +196,14 @@ export function Members({ title, kind, ids, group, onChanged }: MembersProps) {
           onConfirm={add}
           onClose={() => setName(undefined)}
         >
-          <TextField required autoFocus label={`Name of the ${kind}`} value={name} onChange={setName} />
+          <PrincipalField
+            required
+            autoFocus
+            kind={kind}
+            label={`Name of the ${kind}`}
+            value={name}
+            onChange={setName}
+          />
         </ConfirmDialog>
       )}
     </Card>

@@ -3,6 +3,7 @@ import { UserCheck, UserX } from "lucide";
 import { useState } from "preact/hooks";
 import { api, isNotFound } from "../../api/client";
 import { useQuery } from "../../api/query";
+import { useSession } from "../../app/session";
 import {
   Alert,
   Allowed,
@@ -35,6 +36,7 @@ async function readStatus(id: string, signal: AbortSignal): Promise<Status | nul
 export function RemovalPage({ id }: { id: string }) {
   const { title, screen } = KINDS.entity;
   const [revokeCreated, setRevokeCreated] = useState(false);
+  const isOwn = useSession()?.user === id;
   const [isFollowing, setFollowing] = useState(true);
   const entity = useQuery((signal) => api.read<Principal>(`identity/entity/id/${id}`, { signal }), [id]);
   const preview = useQuery(
@@ -76,7 +78,7 @@ export function RemovalPage({ id }: { id: string }) {
     </Allowed>
   );
   const name = entity.data ? labelOf(entity.data) : id;
-  const action = (
+  const action = !isOwn && (
     <Allowed path={`${REMOVAL}/start`} needs={[["update"], ["sudo"]]}>
       <ConfirmButton icon={UserX} action="Remove" question={`Remove ${name}?`} onConfirm={start}>
         <p>
@@ -108,6 +110,7 @@ export function RemovalPage({ id }: { id: string }) {
         </>
       }
     >
+      {isOwn && <Alert>This is your own entity. Only another administrator can remove you.</Alert>}
       {status.data && <Progress status={status.data} onKeep={keep} />}
       {!!status.error && !preview.error && <ErrorState error={status.error} retry={status.reload} />}
       <Async query={preview}>

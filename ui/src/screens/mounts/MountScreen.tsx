@@ -14,15 +14,19 @@ interface MountScreenProps {
   types: string[];
   /** The guided task to offer when no engine is enabled. */
   task?: { label: string; to: string };
+  /** Selects the engine to open first. Without a match, it is the first one. */
+  prefer?: (mount: Mount) => boolean;
   children: (mount: Mount) => ComponentChildren;
 }
 
 /** A screen that works with one secrets engine at a time. The query parameter `mount` selects the engine. */
-export function MountScreen({ title, description, icon, to, types, task, children }: MountScreenProps) {
+export function MountScreen({ title, description, icon, to, types, task, prefer, children }: MountScreenProps) {
   const query = useMounts("secret");
   const wanted = useLocation().query.get("mount");
   const mounts = query.data?.filter(({ type }) => types.includes(type)) ?? [];
-  const mount = wanted ? mounts.find(({ name }) => name === wanted) : mounts[0];
+  const mount = wanted
+    ? mounts.find(({ name }) => name === wanted)
+    : (mounts.find((one) => prefer?.(one)) ?? mounts[0]);
   const actions = mounts.length > 0 && (
     <>
       <Select

@@ -2,19 +2,30 @@
 import { useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { Alert, Async, Badge, Button, Card, Empty, Segmented, Stat, Table, Time } from "../../components";
+import {
+  Alert,
+  Async,
+  Badge,
+  Button,
+  Card,
+  Empty,
+  type Named,
+  PersonName,
+  Segmented,
+  Stat,
+  Table,
+  Time,
+} from "../../components";
 import { formatCount } from "../../lib/format";
-import { withName } from "../../lib/names";
 import { capitalize } from "../../lib/text";
 import { type Coverage, CoverageGaps } from "../audit/Coverage";
 
-interface Change {
+interface Change extends Named {
   change: keyof typeof CHANGES;
   namespace: string;
   path: string;
   operation: string;
   display_name: string;
-  readable_name?: string;
   entity_id: string;
   count: number;
   last: string;
@@ -36,6 +47,8 @@ const CHANGES = {
 } as const;
 
 const PERIODS = ["1h", "24h", "7d", "30d"] as const;
+
+const clientOf = (change: Change) => <PersonName person={change} identifier={change.display_name} />;
 
 /** An empty `policy` stands for deleting the policy. `compact` shows only the totals. */
 export function Impact(props: {
@@ -103,14 +116,15 @@ export function Impact(props: {
                 },
                 {
                   header: "Request",
-                  cell: ({ operation, namespace, path, detail }) => (
+                  cell: (row) => (
                     <>
-                      <code>{`${operation} ${namespace}${path}`}</code>
-                      <p class="muted">{capitalize(detail)}</p>
+                      <code>{`${row.operation} ${row.namespace}${row.path}`}</code>
+                      <p class="phone-only">{clientOf(row)}</p>
+                      <p class="muted">{capitalize(row.detail)}</p>
                     </>
                   ),
                 },
-                { header: "Client", secondary: true, cell: (row) => withName(row.display_name, row.readable_name) },
+                { header: "Client", secondary: true, cell: clientOf },
                 { header: "Last", secondary: true, cell: ({ last }) => <Time value={last} /> },
                 { header: "Count", numeric: true, secondary: true, cell: ({ count }) => count.toLocaleString("en") },
                 {

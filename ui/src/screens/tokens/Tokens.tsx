@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { api, hasStatus } from "../../api/client";
 import { usePages } from "../../api/paging";
 import { useQuery } from "../../api/query";
-import { href, Link, navigate } from "../../app/router";
+import { href, navigate } from "../../app/router";
 import { useSession } from "../../app/session";
 import {
   Allowed,
@@ -20,6 +20,7 @@ import {
   LoadMore,
   OpenByName,
   Page,
+  PersonName,
   PolicyLinks,
   Table,
   Time,
@@ -28,6 +29,8 @@ import { accessorToInvestigate } from "../audit/TokenInvestigation";
 import { useEndpoints } from "../generated/model";
 import { announceSaved, save } from "../generated/ObjectForm";
 import { OperationForm } from "../generated/OperationForm";
+import { EntityLink } from "../identity/EntityLink";
+import { useDirectory } from "../identity/records";
 import { revokeAndAnnounce } from "./revocation";
 
 interface Token {
@@ -86,6 +89,8 @@ export function Tokens() {
     ({ accessors }) => accessors.length >= PAGE_SIZE,
     [],
   );
+  const hasEntities = pages.data?.some(({ tokens }) => tokens.some(({ entity_id }) => entity_id)) ?? false;
+  const entities = useDirectory("entity", hasEntities);
   const [selected, setSelected] = useState<string>();
   const [creating, setCreating] = useState(false);
   const actions = (
@@ -121,9 +126,12 @@ export function Tokens() {
               columns={[
                 {
                   header: "Name",
-                  cell: ({ accessor, display_name }) => (
+                  cell: ({ accessor, display_name, entity_id }) => (
                     <button type="button" class="link-button" onClick={() => setSelected(accessor)}>
-                      {display_name || accessor}
+                      <PersonName
+                        person={entities.find(({ id }) => id === entity_id)}
+                        identifier={display_name || accessor}
+                      />
                     </button>
                   ),
                 },
@@ -211,7 +219,7 @@ function TokenDialog({
                   "Policies of its entity",
                   data.identity_policies ? <PolicyLinks key="identity" names={data.identity_policies} /> : undefined,
                 ],
-                ["Entity", data.entity_id && <Link to={`/identity/entities/${data.entity_id}`}>{data.entity_id}</Link>],
+                ["Entity", data.entity_id && <EntityLink key="entity" id={data.entity_id} />],
                 ["Created by", <code key="path">{data.path}</code>],
                 ["Created", <Time key="issued" value={data.issue_time} />],
                 ["Expires", <Expiry key="expires" time={data.expire_time} />],

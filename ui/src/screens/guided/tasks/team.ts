@@ -1,10 +1,11 @@
 import { Users } from "lucide";
-import { api } from "../../../api/client";
+import { api, isDenied } from "../../../api/client";
+import { labelOf, listDirectory, type Principal } from "../../identity/records";
 import type { Mount } from "../../mounts/mounts";
 import { type Caller, TEST_TOKEN, temporaryName, withPolicy } from "../checks";
 import { NAME } from "../inputs";
 import { Output, type Probe, type Step, type Task } from "../plan";
-import { engineStep, policyStep, readProbe } from "../steps";
+import { engineStep, ignoreNotFound, policyStep, readProbe } from "../steps";
 
 /** Each user adds two paths to the capability request, which takes 256. */
 const USERS_MAX = 100;
@@ -83,6 +84,50 @@ function groupStep(
   };
 }
 
+/** Adds members to an existing group. The API replaces the whole list, so the step repeats the present members. */
+function membersStep(group: Step, present: string[], entities: Step[]): Step {
+  const { name } = group.body;
+  const added = entities.map((entity) => new Output(entity));
+  const stored = readProbe(`identity/group/name/${name}`);
+  return {
+    id: "members",
+    title: "Add the members to the group",
+    path: "identity/group",
+    body: { name, member_entity_ids: [...present, ...added] },
+    probe: {
+      needs: stored.needs,
+      async find(outputs) {
+        const members = ((await stored.find()) as Principal | undefined)?.member_entity_ids ?? [];
+        if (entities.every((entity) => members.includes(outputs?.get(entity) ?? ""))) return {};
+        if (members.toSorted().join() === present.toSorted().join()) return undefined;
+        throw new Error("The members of the group have changed. Preview the task again.");
+      },
+    },
+    expected: {},
+    terraform: {
+      type: "vault_identity_group_member_entity_ids",
+      arguments: { group_id: new Output(group), member_entity_ids: added, exclusive: false },
+    },
+  };
+}
+
+const ignoreUnavailable = (error: unknown) => (isDenied(error) ? undefined : ignoreNotFound(error));
+
+/** Return the members of a group, or undefined if it does not exist or the token may not read it. */
+async function readMembers(name: string): Promise<string[] | undefined> {
+  const group = await api.read<Principal>(`identity/group/name/${name}`).catch(ignoreUnavailable);
+  return group && (group.member_entity_ids ?? []);
+}
+
+async function describeMembers(group: string, ids: string[]): Promise<string> {
+  const known = (await listDirectory("entity").catch(ignoreUnavailable)) ?? [];
+  const names = ids.map((id) => {
+    const entity = known.find((one) => one.id === id);
+    return entity ? labelOf(entity) + (entity.removed ? " (removed)" : "") : id;
+  });
+  return `The group ${group} exists, and keeps these members: ${names.sort().join(", ")}.`;
+}
+
 async function* checkSecrets(mount: string, caller: Caller) {
   const name = temporaryName();
   await api.write(`${mount}/data/${name}`, { data: { name }, options: { cas: 0 } }, caller);
@@ -133,7 +178,7 @@ export const team: Task<"name" | "method" | "users" | "group"> = {
     ];
   },
 
-  plan(values, mounts) {
+  async plan(values, mounts) {
     const { name } = values;
     const policy = `team-${name}`;
     const method = mounts.auth.find((mount) => mount.name === values.method);
@@ -155,24 +200,22 @@ export const team: Task<"name" | "method" | "users" | "group"> = {
         [`${name}/destroy/*`, "update"],
       ]),
     ];
+    const present = users.length ? await readMembers(name) : undefined;
     if (!method) steps.push(groupStep(name, policy, []));
     else if (values.group) {
       const group = groupStep(name, policy, [], { name: values.group, mount_accessor: method.accessor });
       steps.push(group, aliasStep("group", group, values.group, method));
     } else {
       const members = users.map((user, index) => ({ user, entity: entityStep(user, index + 1, method) }));
-      steps.push(
-        ...members.flatMap(({ user, entity }) => [entity, aliasStep("entity", entity, user, method)]),
-        groupStep(
-          name,
-          policy,
-          members.map(({ entity }) => entity),
-        ),
-      );
+      const entities = members.map(({ entity }) => entity);
+      const group = groupStep(name, policy, present ? [] : entities);
+      steps.push(...members.flatMap(({ user, entity }) => [entity, aliasStep("entity", entity, user, method)]), group);
+      if (present) steps.push(membersStep(group, present, entities));
     }
     return {
       name: `team_${name}`,
       steps,
+      caution: present?.length ? await describeMembers(name, present) : undefined,
       prerequisites: users.map((user) => ({
         path: `auth/${values.method}/users/${user}`,
         message: `${values.method}/ has no user ${user}. Correct the name, or create the user under Auth methods.`,
