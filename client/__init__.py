@@ -17,10 +17,27 @@ if TYPE_CHECKING:
     from holdfast.client.cache import AsyncCachedKv, CachedKv
     from holdfast.client.config import ClientConfig
     from holdfast.client.local_errors import LocalError, TlsFailed
+    from holdfast.client.renewal.methods import AppRole, Auth, Certificate, Jwt, Kubernetes, TokenFile, Userpass
     from holdfast.client.sync import Client
     from holdfast.proto import errors
 
-__all__ = ["AsyncCachedKv", "AsyncClient", "CachedKv", "Client", "ClientConfig", "LocalError", "TlsFailed", "errors"]
+__all__ = [
+    "AppRole",
+    "AsyncCachedKv",
+    "AsyncClient",
+    "Auth",
+    "CachedKv",
+    "Certificate",
+    "Client",
+    "ClientConfig",
+    "Jwt",
+    "Kubernetes",
+    "LocalError",
+    "TlsFailed",
+    "TokenFile",
+    "Userpass",
+    "errors",
+]
 
 _MODULES = {
     "AsyncCachedKv": "holdfast.client.cache",
@@ -30,6 +47,10 @@ _MODULES = {
     "ClientConfig": "holdfast.client.config",
     "LocalError": "holdfast.client.local_errors",
     "TlsFailed": "holdfast.client.local_errors",
+    **dict.fromkeys(
+        ("AppRole", "Auth", "Certificate", "Jwt", "Kubernetes", "TokenFile", "Userpass"),
+        "holdfast.client.renewal.methods",
+    ),
 }
 """Names that are imported on first use, so that a command that only reads settings does not import gRPC."""
 

@@ -6,14 +6,14 @@ async with AsyncClient() as client:
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from typing import Any, Self, cast
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TYPE_CHECKING, Any, Self, cast
 
 from grpc import StatusCode, aio
 
 from holdfast.client.api_aio import AsyncKv, AsyncLogical, AsyncRaft, AsyncSys, documented_as
 from holdfast.client.api_keys import AsyncKeys
-from holdfast.client.calls import auth
+from holdfast.client.calls import auth as logins
 from holdfast.client.calls.auth import Code
 from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig
@@ -24,14 +24,21 @@ from holdfast.client.session import Attempt, CallSession, ClientBase, Transport
 from holdfast.client.sites.checker_aio import AsyncSiteChecker
 from holdfast.client.sync import Client
 from holdfast.client.transport.channels import channel_arguments, credentials
-from holdfast.client.watch_aio import AsyncKvWatch, is_cancelling
+from holdfast.client.watch_aio import AsyncKvWatch, is_cancelling, wait_for_token
 from holdfast.common.clock import elapsed_s
+from holdfast.proto.errors import Unauthenticated
+
+if TYPE_CHECKING:
+    from holdfast.client.renewal.lease_aio import AsyncLease
+    from holdfast.client.renewal.methods import Auth
 
 
 class AsyncClient(ClientBase):
     """A connection to a cluster, bound to one event loop. Close it, or use it in an `async with` block.
 
     config: the settings; by default `ClientConfig.from_environment()`.
+    auth: a login, such as `AppRole(...)`, which replaces the token of the settings. The client logs in at its first
+        call, renews the token, and logs in again before the token ends or after it was revoked.
     clock: returns monotonic seconds, including time that the machine was suspended.
     sleep: waits for the given number of seconds.
 
@@ -44,10 +51,11 @@ class AsyncClient(ClientBase):
         self,
         config: ClientConfig | None = None,
         *,
+        auth: Auth | None = None,
         clock: Callable[[], float] = elapsed_s,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
-        super().__init__(config)
+        super().__init__(config, auth, clock)
         self._clock = clock
         self._sleep = sleep
         self._credentials = credentials(self._state.config)
@@ -77,33 +85,47 @@ class AsyncClient(ClientBase):
     async def login_userpass(
         self, username: str, password: str, *, mount: str = "userpass", code: Code = ""
     ) -> LogicalResponse:
-        return await self._logged_in(auth.userpass(username, password, mount), code)
+        return await self._logged_in(logins.userpass(username, password, mount), code)
 
     @documented_as(Client.login_approle)
     async def login_approle(
         self, role_id: str, secret_id: str = "", *, mount: str = "approle", code: Code = ""
     ) -> LogicalResponse:
-        return await self._logged_in(auth.approle(role_id, secret_id, mount), code)
+        return await self._logged_in(logins.approle(role_id, secret_id, mount), code)
 
     @documented_as(Client.login_jwt)
     async def login_jwt(self, jwt: str, role: str = "", *, mount: str = "jwt", code: Code = "") -> LogicalResponse:
-        return await self._logged_in(auth.jwt(jwt.strip(), role, mount), code)
+        return await self._logged_in(logins.jwt(jwt.strip(), role, mount), code)
 
     async def _logged_in(self, call: Call[LogicalResponse], code: Code) -> LogicalResponse:
         return await self.logged_in(await self._execute(call), code)
 
     @documented_as(Client.logged_in)
     async def logged_in(self, answer: LogicalResponse, code: Code = "") -> LogicalResponse:
-        enrolled = {method: await self._execute(call) for method, call in auth.enrolments(answer, code).items()}
+        enrolled = {method: await self._execute(call) for method, call in logins.enrolments(answer, code).items()}
         keys = {method: str((given.data or {}).get("url")) for method, given in enrolled.items()}
-        if (more := auth.mfa_validation_call(answer, code, keys)) is not None:
+        if (more := logins.mfa_validation_call(answer, code, keys)) is not None:
             answer = await self._execute(more)
-        self.token = auth.token_of(answer)
+        self.token = logins.token_of(answer)
         return answer
+
+    @documented_as(Client.lease)
+    def lease(
+        self,
+        path: str,
+        data: Mapping[str, Any] | None = None,
+        *,
+        on_change: Callable[[dict[str, Any]], object] | None = None,
+    ) -> AsyncLease:
+        from holdfast.client.renewal.lease_aio import AsyncLease
+
+        return AsyncLease(self._execute, self._state, self._clock, path, data, on_change)
 
     async def close(self) -> None:
         """Close all connections. The client cannot be used afterwards."""
         self._closed = True
+        if self._state.keeper is not None:
+            self._state.keeper.close()
         channels = list(self._channels.values())
         self._channels.clear()
         self._methods.clear()
@@ -111,7 +133,28 @@ class AsyncClient(ClientBase):
             await channel.close()
 
     async def _execute[T](self, call: Call[T]) -> T:
-        return await self._run(call, self._state.begin(call, self._clock()))
+        state, began_s = self._state, self._clock()
+        keeper = state.keeper
+        if keeper is not None and began_s >= keeper.usable_until_s and not call.pinned:
+            await wait_for_token(keeper, state.config.timeout_s)
+        session = state.begin(call, began_s)
+        try:
+            result = await self._run(call, session)
+        except Unauthenticated as error:
+            if not await self._replaces_token(session.rejected_token(error), began_s):
+                raise
+        else:  # a batch has an error for each item
+            if type(result) is not list or not await self._replaces_token(session.rejected_token(*result), began_s):
+                return result
+        return await self._run(call, state.begin(call, began_s))  # the rejection proves that nothing was applied
+
+    async def _replaces_token(self, rejected: str | None, began_s: float) -> bool:
+        """Return whether a rejected token now has a successor. Raises the login's error."""
+        if (keeper := self._state.keeper) is None or rejected is None:
+            return False
+        return (
+            await wait_for_token(keeper, began_s + self._state.config.timeout_s - self._clock(), rejected) != rejected
+        )
 
     async def _run[T](self, call: Call[T], session: CallSession) -> T:
         while True:

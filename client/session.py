@@ -10,10 +10,11 @@ import secrets
 import threading
 from collections import deque
 from collections.abc import Callable
-from typing import Any, NamedTuple, Self
+from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig, checked_token
+from holdfast.client.local_errors import LocalError
 from holdfast.client.retry import REQUEST_AGE_S_MAX, Effect, RetryPolicy, RetrySession
 from holdfast.client.transport.grpc_errors import (
     Failure,
@@ -23,7 +24,11 @@ from holdfast.client.transport.grpc_errors import (
     translate_with_route,
 )
 from holdfast.client.transport.proxies import find_route
-from holdfast.proto.errors import HoldfastError
+from holdfast.proto.errors import LOGIN_METHOD, HoldfastError, Unauthenticated
+
+if TYPE_CHECKING:
+    from holdfast.client.renewal.methods import Auth
+    from holdfast.client.renewal.token_keeper import TokenKeeper
 
 # Hedging: a read that is slower than the 95th percentile is also sent to a second node, for at most 5 % of reads. This
 # limits the cost of a paused node or a lost packet. Times are passed in, as seconds.
@@ -164,6 +169,8 @@ class ClientState:
         self._last_good = 0
         self._lost = 0
         self._common = self._common_metadata()
+        self.keeper: TokenKeeper | None = None
+        """Sets `token`, if the client logs in by itself."""
         self.hedging = Hedging()
         self.http1_addresses: set[str] = set()
         """The addresses whose proxy does not pass gRPC on. Calls to them use gRPC-Web."""
@@ -227,15 +234,20 @@ class ClientBase:
 
     _state: ClientState
 
-    def __init__(self, config: ClientConfig | None = None) -> None:
+    def __init__(self, config: ClientConfig | None, auth: Auth | None, clock: Callable[[], float]) -> None:
         self._state = ClientState(ClientConfig.from_environment() if config is None else config)
+        self._auth = auth
+        if auth is not None:
+            from holdfast.client.renewal.login import keep_logged_in
+
+            keep_logged_in(self, self._state, auth, clock)
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({', '.join(self._state.config.targets)})"
 
     def __copy__(self) -> Self:
         """Return a client with the same settings and current token, but its own connections and token state."""
-        return type(self)(dataclasses.replace(self._state.config, token=self.token))
+        return type(self)(dataclasses.replace(self._state.config, token=self.token), auth=self._auth)  # type: ignore[call-arg]
 
     def __deepcopy__(self, _known: object) -> Self:
         return self.__copy__()
@@ -245,11 +257,13 @@ class ClientBase:
 
     @property
     def token(self) -> str:
-        """The token that is sent with every call. It can be set, for example to the root token from `sys.init`."""
+        """The token that is sent with every call. Without `auth`, it can be set, as to the token from `sys.init`."""
         return self._state.token
 
     @token.setter
     def token(self, token: str) -> None:
+        if self._auth is not None:
+            raise LocalError("this client logs in by itself. Use another client for another token.", field="token")
         self._state.token = token
 
 
@@ -264,6 +278,7 @@ class CallSession:
         self._address = ""
         self._transport = Transport.GRPC
         self._tried: dict[str, str] = {}  # address -> error reason
+        self._metadata: tuple[tuple[str, str], ...] = ()
 
     def attempt(self, now: float) -> Attempt:
         """Return the next attempt. Raises the call's error if it is too late to retry."""
@@ -275,7 +290,7 @@ class CallSession:
         self._address = slot.address
         self._transport = self._state.transport(slot.address)
         self._tried.setdefault(slot.address, "")
-        metadata = self._state.common_metadata
+        metadata = self._metadata = self._state.common_metadata
         is_record_expired = self._call.effect is not Effect.WRITE and slot.age_ms > REQUEST_AGE_S_MAX * 1000
         if self._request_id and not is_record_expired:
             metadata += ("x-holdfast-request-id", self._request_id), ("x-holdfast-request-age-ms", str(slot.age_ms))
@@ -286,6 +301,12 @@ class CallSession:
         if self._call.stale:
             metadata += (("x-holdfast-consistency", "stale"),)
         return Attempt(slot.address, slot.timeout_s, metadata)
+
+    def rejected_token(self, *outcomes: object) -> str | None:
+        """Return the token of the last attempt, if the call's error or a result in its batch rejects that token."""
+        if not any(isinstance(one, Unauthenticated) and LOGIN_METHOD not in one.details for one in outcomes):
+            return None
+        return dict(self._metadata).get("x-holdfast-token", "")
 
     def hedge_wait_s(self) -> float | None:
         """Return the delay after which to hedge, or None not to hedge. Call this only for the first attempt."""

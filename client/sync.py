@@ -9,15 +9,15 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Self, cast
 
 import grpc
 
 from holdfast.client.api import Kv, Logical
-from holdfast.client.calls import auth
+from holdfast.client.calls import auth as logins
 from holdfast.client.calls.auth import Code
 from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig
@@ -26,10 +26,13 @@ from holdfast.client.session import Attempt, CallSession, ClientBase, Transport
 from holdfast.client.transport.channels import channel_arguments, credentials
 from holdfast.client.transport.grpc_errors import RpcFailure
 from holdfast.common.clock import elapsed_s
+from holdfast.proto.errors import Unauthenticated
 
 if TYPE_CHECKING:
     from holdfast.client.api_keys import Keys
     from holdfast.client.api_operators import Raft, Sys
+    from holdfast.client.renewal.lease import Lease
+    from holdfast.client.renewal.methods import Auth
     from holdfast.client.seal_providers import SealProviders
     from holdfast.client.sites.checker import SiteChecker
     from holdfast.client.snapshots import Snapshots
@@ -53,6 +56,8 @@ class Client(ClientBase):
     """A thread-safe connection to a cluster. Close it, or use it in a `with` block.
 
     config: the settings; by default `ClientConfig.from_environment()`.
+    auth: a login, such as `AppRole(...)`, which replaces the token of the settings. The client logs in at its first
+        call, renews the token, and logs in again before the token ends or after it was revoked.
     clock: returns monotonic seconds, including time that the machine was suspended.
     sleep: waits for the given number of seconds.
 
@@ -67,10 +72,11 @@ class Client(ClientBase):
         self,
         config: ClientConfig | None = None,
         *,
+        auth: Auth | None = None,
         clock: Callable[[], float] = elapsed_s,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
-        super().__init__(config)
+        super().__init__(config, auth, clock)
         self._clock = clock
         self._sleep = sleep
         self._credentials = credentials(self._state.config)
@@ -137,7 +143,7 @@ class Client(ClientBase):
         from holdfast.client.snapshots import Snapshots
 
         return Snapshots(
-            self._execute, self._state, self._channel, clock=self._clock, sleep=self._sleep, intercept=self._intercept
+            self._execute, self._state, self._channel, clock=self._clock, sleep=self._sleep, intercept=self._transfer
         )
 
     def login_userpass(
@@ -152,7 +158,7 @@ class Client(ClientBase):
 
             client.login_userpass("alice", password)
         """
-        return self._logged_in(auth.userpass(username, password, mount), code)
+        return self._logged_in(logins.userpass(username, password, mount), code)
 
     def login_approle(
         self, role_id: str, secret_id: str = "", *, mount: str = "approle", code: Code = ""
@@ -163,7 +169,7 @@ class Client(ClientBase):
 
             client.login_approle(role_id, secret_id)
         """
-        return self._logged_in(auth.approle(role_id, secret_id, mount), code)
+        return self._logged_in(logins.approle(role_id, secret_id, mount), code)
 
     def login_jwt(self, jwt: str, role: str = "", *, mount: str = "jwt", code: Code = "") -> LogicalResponse:
         """Log in with a JWT, such as one from a CI system or Kubernetes. Later calls use the resulting token.
@@ -173,7 +179,7 @@ class Client(ClientBase):
 
             client.login_jwt(Path("/var/run/secrets/tokens/holdfast").read_text(), "web")
         """
-        return self._logged_in(auth.jwt(jwt.strip(), role, mount), code)
+        return self._logged_in(logins.jwt(jwt.strip(), role, mount), code)
 
     def _logged_in(self, call: Call[LogicalResponse], code: Code) -> LogicalResponse:
         return self.logged_in(self._execute(call), code)
@@ -185,15 +191,41 @@ class Client(ClientBase):
 
             client.logged_in(client.logical.write("auth/kerberos/login", data))
         """
-        enrolled = {method: self._execute(call) for method, call in auth.enrolments(answer, code).items()}
+        enrolled = {method: self._execute(call) for method, call in logins.enrolments(answer, code).items()}
         keys = {method: str((given.data or {}).get("url")) for method, given in enrolled.items()}
-        if (more := auth.mfa_validation_call(answer, code, keys)) is not None:
+        if (more := logins.mfa_validation_call(answer, code, keys)) is not None:
             answer = self._execute(more)
-        self.token = auth.token_of(answer)
+        self.token = logins.token_of(answer)
         return answer
+
+    def lease(
+        self,
+        path: str,
+        data: Mapping[str, Any] | None = None,
+        *,
+        on_change: Callable[[dict[str, Any]], object] | None = None,
+    ) -> Lease:
+        """Keep a dynamic secret valid during a `with` block, at whose end its lease is revoked.
+
+        The lease is renewed, and gets a successor before it or its token ends. The result's `data` is the newest one's.
+
+        data: the parameters of a path that must be written; by default, the path is read.
+        on_change: called with the data of each successor, and again if it raises. The previous lease is revoked after
+            it has returned. Without it, the previous lease is left to expire.
+
+        Entering the block raises the error of the first read, or LocalError if the path returns no lease.
+
+            with client.lease("database/creds/shop", on_change=reconnect) as database:
+                reconnect(database.data)
+        """
+        from holdfast.client.renewal.lease import Lease
+
+        return Lease(self.logical, self._state, self._clock, path, data, on_change)
 
     def close(self) -> None:
         """Close all connections. Calls in flight fail with Unavailable, and the client cannot be used afterwards."""
+        if self._state.keeper is not None:
+            self._state.keeper.close()
         with self._lock:
             self._closed = True
             channels = list(self._channels.values())
@@ -206,9 +238,36 @@ class Client(ClientBase):
         """Return the context in which a call starts, whether it is unary, a transfer or a watch. For the CLI."""
         return nullcontext(call)
 
+    @contextmanager
+    def _transfer(self, call: Call[Any]) -> Iterator[None]:
+        with self._intercept(call):
+            if self._state.keeper is not None:
+                self._state.keeper.wait(self._state.config.timeout_s)
+            yield
+
     def _execute[T](self, call: Call[T]) -> T:
         with self._intercept(call):
-            return self._run(call, self._state.begin(call, self._clock()))
+            state, began_s = self._state, self._clock()
+            keeper = state.keeper
+            # Most calls about one node need no token, and must work while it is sealed.
+            if keeper is not None and began_s >= keeper.usable_until_s and not call.pinned:
+                keeper.wait(state.config.timeout_s)
+            session = state.begin(call, began_s)
+            try:
+                result = self._run(call, session)
+            except Unauthenticated as error:
+                if not self._replaces_token(session.rejected_token(error), began_s):
+                    raise
+            else:  # a batch has an error for each item
+                if type(result) is not list or not self._replaces_token(session.rejected_token(*result), began_s):
+                    return result
+            return self._run(call, state.begin(call, began_s))  # the rejection proves that nothing was applied
+
+    def _replaces_token(self, rejected: str | None, began_s: float) -> bool:
+        """Return whether a rejected token now has a successor. Raises the login's error."""
+        if (keeper := self._state.keeper) is None or rejected is None:
+            return False
+        return keeper.wait(began_s + self._state.config.timeout_s - self._clock(), rejected) != rejected
 
     def _run[T](self, call: Call[T], session: CallSession) -> T:
         while True:

@@ -14,6 +14,7 @@ from holdfast.client.results import KvEvent, KvEventKind
 from holdfast.client.session import Attempt, CallSession, ClientState
 from holdfast.client.sites.checker import SiteChecker
 from holdfast.client.transport.grpc_errors import RpcFailure
+from holdfast.proto.errors import HoldfastError
 from holdfast.proto.v1 import kv_pb2 as pb
 
 QUIET = (KvEventKind.STANDING, KvEventKind.HEARTBEAT)
@@ -59,19 +60,24 @@ class Attempts:
         self._state = state
         self._position = position
         self._clock = clock
-        self._session = self._begin()
+        self._session = self._streaming = self._begin()
+        """`_streaming` is the session that opened the last stream."""
         self._established = False
+        self._has_new_token = False
+        """Whether the token was replaced since the last event."""
 
     def _begin(self) -> CallSession:
         return self._state.begin(self._position.ask(self._clock()), self._clock())
 
     def next(self) -> Attempt:
         self._established = False
+        self._streaming = self._session
         return self._session.attempt(self._clock())
 
     def received(self, response: pb.WatchResponse) -> KvEvent:
         if not self._established:
             self._established = True
+            self._has_new_token = False
             self._session.succeeded()
         return self._position.received(response)
 
@@ -81,6 +87,15 @@ class Attempts:
             self._session = self._begin()
             self._session.attempt(self._clock())  # starts at the node that served the watch
         return self._session.failed(self._clock(), failure)
+
+    def rejected_token(self, error: HoldfastError) -> str | None:
+        """Return the token of the stream that an error ended, if the watch can resume with another."""
+        return None if self._has_new_token else self._streaming.rejected_token(error)
+
+    def resume(self) -> None:
+        """Start over, because the token was replaced."""
+        self._has_new_token = True
+        self._session = self._begin()
 
 
 class Broken:
@@ -129,9 +144,9 @@ class KvWatch(Watch):
     """An iterable of changes. `events` also yields the heartbeats.
 
     If the connection breaks, the watch resumes on another node and receives either the missed changes or a
-    RESYNCHRONIZE event. If the token loses access, iteration raises the error that a read would. It raises Unavailable
-    if no node serves the watch for the client's `timeout_s`. Stop it with `close`, from any thread, or by leaving its
-    `with` block.
+    RESYNCHRONIZE event. With `auth`, it also resumes with the next token. If the token loses access, iteration raises
+    the error that a read would. It raises Unavailable if no node serves the watch for the client's `timeout_s`. Stop it
+    with `close`, from any thread, or by leaving its `with` block.
     """
 
     def __init__(
@@ -167,6 +182,9 @@ class KvWatch(Watch):
 
     def events(self) -> Iterator[KvEvent]:
         """Yield every event, including heartbeats, until the watch is closed."""
+        keeper, timeout_s = self._state.keeper, self._state.config.timeout_s
+        if keeper is not None and not self._closed:
+            keeper.wait(timeout_s)
         attempts = Attempts(self._state, self._position, self._clock)
         while not self._closed:
             attempt = attempts.next()
@@ -176,8 +194,15 @@ class KvWatch(Watch):
                     yield attempts.received(response)
             except grpc.RpcError as problem:
                 failure = cast("RpcFailure", problem)
-            if not self._closed:
+            if self._closed:
+                return
+            try:
                 self._sleep(attempts.failed(failure))
+            except HoldfastError as error:
+                token = attempts.rejected_token(error)
+                if keeper is None or token is None or keeper.wait(timeout_s, token) == token:
+                    raise
+                attempts.resume()
 
     def _responses(self, attempt: Attempt) -> Iterator[pb.WatchResponse]:
         with self._lock:

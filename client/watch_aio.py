@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from grpc import aio
 
@@ -12,6 +12,10 @@ from holdfast.client.session import Attempt, ClientState
 from holdfast.client.sites.checker_aio import AsyncSiteChecker
 from holdfast.client.transport.grpc_errors import RpcFailure
 from holdfast.client.watch import QUIET, Attempts, Broken, OpenStream, Watch
+from holdfast.proto.errors import HoldfastError
+
+if TYPE_CHECKING:
+    from holdfast.client.renewal.token_keeper import TokenKeeper
 
 
 class AsyncKvWatch(Watch):
@@ -50,6 +54,9 @@ class AsyncKvWatch(Watch):
 
     async def events(self) -> AsyncIterator[KvEvent]:
         """Yield every event, including heartbeats, until the watch is closed."""
+        keeper, login_s = self._state.keeper, self._state.config.timeout_s
+        if keeper is not None and not self._closed:
+            await wait_for_token(keeper, login_s)
         attempts = Attempts(self._state, self._position, self._clock)
         while not self._closed:
             attempt = attempts.next()
@@ -75,11 +82,27 @@ class AsyncKvWatch(Watch):
                     raise
             finally:
                 stream.cancel()
-            if not self._closed:
+            if self._closed:
+                return
+            try:
                 await self._sleep(attempts.failed(failure))
+            except HoldfastError as error:
+                token = attempts.rejected_token(error)
+                if keeper is None or token is None or await wait_for_token(keeper, login_s, token) == token:
+                    raise
+                attempts.resume()
 
     async def _should_move(self, attempt: Attempt) -> bool:
         return self._sites is not None and not self._closed and await self._sites.avoids(attempt)
+
+
+async def wait_for_token(keeper: TokenKeeper, timeout_s: float, rejected: str = "") -> str:
+    """The asyncio version of `TokenKeeper.wait`."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            return await asyncio.wrap_future(keeper.ask(rejected))
+    except TimeoutError:
+        raise keeper.timeout_error() from None
 
 
 def is_cancelling() -> bool:

@@ -9,7 +9,6 @@ import dataclasses
 import json
 import logging
 import os
-import secrets
 import signal
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future, wait
@@ -18,17 +17,15 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from holdfast.client.agent import background, files
+from holdfast.client.agent import files
 from holdfast.client.agent.blocks import invalid_configuration
 from holdfast.client.agent.change_signal import SIGNAL_CHECK_S, ChangeSignal
 from holdfast.client.agent.commands import Commands
 from holdfast.client.agent.health import Health
-from holdfast.client.agent.login import Login
+from holdfast.client.agent.login import AutoAuth
 from holdfast.client.agent.outputs import Outputs
-from holdfast.client.agent.own_token import OwnToken
 from holdfast.client.agent.persistence import PersistentCache
 from holdfast.client.agent.program import Child, connection_variables
-from holdfast.client.agent.schedule import OVERDUE_S, Backoff, Retry, Settling, State
 from holdfast.client.agent.secrets import Secrets
 from holdfast.client.agent.settings import AgentSettings, Sink
 from holdfast.client.agent.templates import AgentTemplate, TemplateFailed
@@ -36,6 +33,9 @@ from holdfast.client.agent.tls_files import TlsFiles
 from holdfast.client.cli.tls_skip_verify import trust_presented_certificate
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
+from holdfast.client.renewal import background
+from holdfast.client.renewal.own_token import OwnToken
+from holdfast.client.renewal.schedule import OVERDUE_S, Backoff, Retry, Settling, State, jitter
 from holdfast.client.sync import Client
 from holdfast.client.system import signals
 from holdfast.common.clock import elapsed_s
@@ -44,6 +44,7 @@ from holdfast.proto.errors import HoldfastError, PermissionDenied, Unauthenticat
 
 if TYPE_CHECKING:
     from holdfast.client.agent.proxy.proxy import Proxy
+    from holdfast.client.api import Logical
 
 log = logging.getLogger("holdfast.agent")
 
@@ -52,8 +53,6 @@ WAIT_S_MAX = 60.0
 """The maximum retry backoff, and the longest the loop sleeps before it checks the clock, in seconds."""
 
 HANDLED = signals.available("SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1", "SIGUSR2")
-
-_uniform = secrets.SystemRandom().uniform
 
 
 class _Stopped(BaseException):
@@ -78,7 +77,7 @@ def _backoff(settings: AgentSettings) -> Backoff:
     return Backoff(
         min_s=method.min_backoff_s if method else 1.0,
         max_s=min(method.max_backoff_s, WAIT_S_MAX) if method else WAIT_S_MAX,
-        jitter=lambda: _uniform(0.75, 1.0),
+        jitter=jitter,
     )
 
 
@@ -107,10 +106,10 @@ class Agent:
         self._service_manager = ServiceManager(environment.get(NOTIFY_SOCKET, ""))
         self._reported_status = ""
         problems = list(settings.problems)
-        self._login: Login | None = None
+        self._login: AutoAuth | None = None
         if settings.method is not None:
             with _collect(problems):
-                self._login = Login(settings.method, config)
+                self._login = AutoAuth(settings.method, config)
         self._wants_token = bool(settings.method or settings.templates or settings.program)
         if self._wants_token and settings.method is None and not config.token:
             problems.append("no token is set: add an auto_auth.method, or set HOLDFAST_TOKEN.")
@@ -160,7 +159,7 @@ class Agent:
         self._commands = Commands(settings.templates, self._command_environment, self._wakeup.set)
         self._needs_certificate = settings.skip_verify
         self._child = None if settings.program is None else Child(settings.program, environment, self._wakeup.set)
-        self._token = OwnToken(self._log_in if self._login else None, self._renew, backoff, clock, self._wakeup.set)
+        self._token = OwnToken(self._log_in if self._login else None, backoff, clock, self._wakeup.set)
         self._rejected_token: str | None = None
         self._has_token = False
         """The token was usable in the last iteration. Nothing is requested or rendered without one."""
@@ -371,6 +370,8 @@ class Agent:
     def _retry_all(self) -> None:
         self._connection_retry.reset()
         self._sink_retry.reset()
+        if self._login is not None:
+            self._login.rejections.clear()
         if self._token.input.request is None:
             self._token.retry()
         self._secrets.retry()
@@ -525,7 +526,7 @@ class Agent:
             return token == self._client.token
         try:
             with Client(dataclasses.replace(self._client_config, token=token)) as client:
-                self._token.adopt(client)
+                self._token.adopt(partial(contextlib.nullcontext, client.logical))
         except Unauthenticated, PermissionDenied:
             return False
         self._client.token = token
@@ -545,16 +546,20 @@ class Agent:
             self._rejected_token = None
             self._token.suspect()
         if self._token.input.due_s <= self._clock():
-            self._token.send(self._client)
+            self._token.send(partial(self._connect_for_token, self._client))
 
     def _log_in(self) -> Mapping[str, Any]:
         assert self._login is not None
         return self._login.log_in(self._client_config if self._settings.skip_verify else None)
 
-    def _renew(self, client: Client) -> Mapping[str, Any]:
+    @contextlib.contextmanager
+    def _connect_for_token(self, client: Client) -> Iterator[Logical]:
+        """A renewal must present the certificate of its login."""
         if self._login is None or not self._login.has_own_certificate:
-            return client.logical.write("auth/token/renew-self").auth or {}
-        return self._login.renew(client.token, self._client_config if self._settings.skip_verify else None).auth or {}
+            yield client.logical
+            return
+        with self._login.connect(client.token, self._client_config if self._settings.skip_verify else None) as own:
+            yield own.logical
 
     def _use_token(self, token: str) -> None:
         assert self._login is not None

@@ -4,9 +4,9 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from functools import partial
 
-from holdfast.client.agent import background
 from holdfast.client.agent.program import run_template_command
 from holdfast.client.agent.settings import TemplateSettings
+from holdfast.client.renewal import background
 
 
 class Commands:

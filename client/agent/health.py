@@ -4,7 +4,7 @@ import json
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from holdfast.client.agent.schedule import State
+from holdfast.client.renewal.schedule import State
 
 Gauge = tuple[str, dict[str, str], int]
 """A name, labels and a value."""

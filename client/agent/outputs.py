@@ -11,11 +11,11 @@ from holdfast.client.agent import files
 from holdfast.client.agent.certificates import IncompleteCertificate
 from holdfast.client.agent.extra_files import ExtraFiles
 from holdfast.client.agent.quiescence import Quiescence
-from holdfast.client.agent.schedule import Backoff, Retry, Settling, State
 from holdfast.client.agent.secrets import Pending, Secrets
 from holdfast.client.agent.settings import AgentSettings, TemplateSettings
 from holdfast.client.agent.templates import AgentTemplate, Rendering
 from holdfast.client.local_errors import LocalError
+from holdfast.client.renewal.schedule import Backoff, Retry, Settling, State
 from holdfast.proto.errors import HoldfastError
 
 log = logging.getLogger("holdfast.agent")

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.client.agent import files
-from holdfast.client.agent.login import POD_TOKEN
 from holdfast.client.agent.proxy.settings import PersistSettings
 from holdfast.client.local_errors import LocalError
+from holdfast.client.renewal.methods import POD_TOKEN
 from holdfast.common import json_codec
 from holdfast.common.file_kinds import is_directory
 

@@ -12,10 +12,10 @@ import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 
-from holdfast.client.agent import background
 from holdfast.client.agent.settings import Program, TemplateSettings
 from holdfast.client.config import CONTEXT_VARIABLE, ClientConfig
 from holdfast.client.local_errors import LocalError
+from holdfast.client.renewal import background
 from holdfast.client.system import programs, signals
 
 log = logging.getLogger("holdfast.agent")

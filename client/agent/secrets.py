@@ -10,12 +10,12 @@ from concurrent.futures import Future, wait
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.client.agent import background
 from holdfast.client.agent.certificates import IncompleteCertificate, issued_certificate
 from holdfast.client.agent.change_signal import SIGNAL_CHECK_S
-from holdfast.client.agent.schedule import STALE_S, Backoff, Graph, Request, Settling, State, Value, is_tolerated
 from holdfast.client.agent.sources import Key, Place, Secret, Sources, ignore_countdown, log
 from holdfast.client.agent.watches import RETRY_S, Watches
+from holdfast.client.renewal import background
+from holdfast.client.renewal.schedule import STALE_S, Backoff, Graph, Request, Settling, State, Value, is_tolerated
 from holdfast.common import json_codec
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.values import JsonNumber, Struct, is_number
@@ -209,6 +209,11 @@ class Secrets:
     def leased(self) -> bool:
         """Whether any cached secret has a lease."""
         return any(value.content.lease_id for _, value in self._values())
+
+    @property
+    def leased_until_s(self) -> float:
+        """When the first of the cached leases ends."""
+        return min((value.expires_s for _, value in self._values() if value.content.lease_id), default=math.inf)
 
     def renew(self) -> list[str]:
         """Renew the leases that are due, and evict the secrets that have no lease.

@@ -20,7 +20,7 @@ from holdfast.client.agent.blocks import (
     text,
 )
 from holdfast.client.agent.proxy.settings import AutoAuthTokenMode, ProxySettings, proxying
-from holdfast.client.agent.schedule import STALE_S
+from holdfast.client.renewal.schedule import STALE_S
 
 
 @dataclass(frozen=True)

@@ -2,7 +2,6 @@
 
 import contextlib
 import logging
-import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -10,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
 from holdfast.client.agent.certificates import stored_certificate
-from holdfast.client.agent.schedule import ROTATION_S, Value
-from holdfast.client.renewal import RENEW_AT, TRANSIENT_ERRORS
+from holdfast.client.renewal.lease_terms import renew_lease, schedule_lease
+from holdfast.client.renewal.schedule import ROTATION_S, Value
 from holdfast.client.results import LogicalResponse
 from holdfast.common.file_kinds import is_file
 from holdfast.common.gotemplate.values import StringMap, Struct
 from holdfast.common.kv_paths import KvPath
-from holdfast.proto.errors import ENGINE_FAILURE, HoldfastError, NotFound, PermissionDenied, Unavailable, Unimplemented
+from holdfast.proto.errors import NotFound, PermissionDenied, Unimplemented
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -28,8 +27,6 @@ Key = tuple[str, tuple[tuple[str, str], ...]]
 
 Place = tuple[str, str]
 """The mount and the name of a secret that can be watched."""
-
-_ENGINE_OUTAGES = ("TimeoutError", *(kind.reason for kind in TRANSIENT_ERRORS))
 
 
 @dataclass(frozen=True)
@@ -71,23 +68,9 @@ class Sources:
         return self._list(path.removesuffix("/")) if path.endswith("/") else self._read(path)
 
     def renew(self, value: Value[Secret]) -> Value[Secret]:
-        """Renew a lease. One that gets less than half its TTL is due to be replaced. Raises transient errors."""
+        """Renew a lease. Raises transient errors."""
         ttl_s = int(value.content.fields["LeaseDuration"])
-        ending = replace(value, due_s=-math.inf, is_renewable=False)
-        data = {"lease_id": value.content.lease_id, "increment": ttl_s}
-        try:
-            granted_s = self.client.logical.write("sys/leases/renew", data).lease_duration_s
-        except TRANSIENT_ERRORS:
-            raise
-        except HoldfastError as error:
-            if error.details.get(ENGINE_FAILURE) in _ENGINE_OUTAGES:
-                raise Unavailable(error.message) from None
-            log.info("a lease was not renewed, so its secret is read again: %s", error.message)
-            return ending if ENGINE_FAILURE in error.details else replace(ending, expires_s=-math.inf)
-        now_s = self.clock()
-        if granted_s < ttl_s / 2:
-            return replace(ending, expires_s=now_s + granted_s)
-        return replace(value, due_s=now_s + granted_s * RENEW_AT, expires_s=now_s + granted_s)
+        return renew_lease(self.client.logical, value, value.content.lease_id, ttl_s, self.clock, log)
 
     def load_certificate(self, key: Key, destination: str) -> Value[Secret] | None:
         """Return the certificate in a destination file, unless it is due to be replaced."""
@@ -154,9 +137,8 @@ class Sources:
         }
         secret = Secret(fields, response.request_id, place)
         now_s = self.clock()
-        if response.lease_id and (ttl_s := response.lease_duration_s):
-            due_s = now_s + ttl_s * (RENEW_AT if response.renewable else self.renew_at)
-            return Value(content=secret, due_s=due_s, expires_s=now_s + ttl_s, is_renewable=response.renewable)
+        if response.lease_id and response.lease_duration_s:
+            return schedule_lease(secret, response, now_s, self.renew_at)
         if lifetime_s := self._lifetime_s(response):
             return Value(content=secret, due_s=now_s + lifetime_s * self.renew_at, expires_s=now_s + lifetime_s)
         if (countdown_s := _countdown_s(response.data or {})) is not None:

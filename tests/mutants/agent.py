@@ -3,7 +3,7 @@
 from mutants.edit import Edit
 from mutants.mutant import Mutant
 
-_SCHEDULE = "client/agent/schedule.py"
+_SCHEDULE = "client/renewal/schedule.py"
 _TESTS = ("tests/property/client/test_agent_schedule.py::test_broken_input_affects_no_other",)
 
 SHARED_OUTAGE = Mutant(

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable
 from holdfast.client.agent.secrets import RETRY_S
-from holdfast.client.renewal import RENEW_AT
+from holdfast.client.renewal.schedule import RENEW_AT
 
 log = logging.getLogger("holdfast.agent")
 

@@ -1,6 +1,8 @@
 """`holdfast run`: passes secrets to a program in its environment, keeping them out of files and the shell history."""
 
 import contextlib
+import itertools
+import math
 import re
 import signal
 import subprocess
@@ -13,15 +15,15 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 
 from holdfast.client.agent.change_signal import ChangeSignal
-from holdfast.client.agent.schedule import Backoff, Settling
 from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.run_environment import program_environment
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.kv.paths import locate
 from holdfast.client.cli.kv.requests import SecretLocation
+from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
-from holdfast.client.renewal import RENEW_AT, keep_token
+from holdfast.client.renewal.schedule import RENEW_AT, Backoff, Settling, Splay
 from holdfast.client.system import programs, require_unix, signals
 from holdfast.client.system.parent_watch import WatcherGone, kill_on_exit
 from holdfast.common import json_codec
@@ -31,6 +33,9 @@ from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
     from holdfast.client.agent.secrets import Secrets
+    from holdfast.client.cli.login.unattended import CommandLogin
+    from holdfast.client.renewal.token_keeper import TokenKeeper
+    from holdfast.client.sync import Client
 
 SCHEME = "holdfast://"
 """The prefix of an environment value that refers to a secret: holdfast://secret/myapp/db#password."""
@@ -54,6 +59,23 @@ FORWARDED_SIGNALS = signals.available("SIGTERM", *SIGNALS) + signals.FROM_TERMIN
 SIGWINCH is included because some web servers use it as a stop signal. SIGTSTP is forwarded instead of stopping this
 process at once, because the program may need to restore the terminal before the shell regains control.
 """
+
+METHODS = (
+    "token",
+    "userpass",
+    "ldap",
+    "approle",
+    "jwt",
+    "kubernetes",
+    "cert",
+    "aws",
+    "azure",
+    "gcp",
+    "radius",
+    "github",
+    "kerberos",
+)
+"""The auth methods that need no person."""
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
@@ -97,8 +119,23 @@ class EnvBinding(NamedTuple):
     show_default=True,
     help="What to do when a secret changes: nothing, restart, or send a signal.",
 )
+@click.option(
+    "--splay",
+    default="0s",
+    show_default=True,
+    metavar="DURATION",
+    help="Delay each restart or signal by a random time up to this, so that replicas do not restart together.",
+)
+@click.option(
+    "--method",
+    type=click.Choice(METHODS),
+    default="token",
+    show_default=True,
+    help="Log in with this auth method, and stay logged in. The credentials are NAME=VALUE before the command.",
+)
+@click.option("--path", "mount", default="", metavar="PATH", help="Mount path of the auth method.  [default: its type]")
 @click.option("--notify", is_flag=True, help="Report readiness to systemd, for a program that does not do so itself.")
-@click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...", type=click.Path())
+@click.argument("command", nargs=-1, required=True, metavar="[NAME=VALUE]... -- COMMAND...", type=click.Path())
 @pass_app
 def run(
     app: App,
@@ -108,6 +145,9 @@ def run(
     on_change: str,
     command: tuple[str, ...],
     *,
+    splay: str,
+    method: str,
+    mount: str,
     notify: bool,
 ) -> int:
     """Run a program with secrets in its environment.
@@ -121,8 +161,13 @@ def run(
       holdfast run -e prod -- npm start
       holdfast run -secret=secret/myapp/db -- ./app
       holdfast run -env=PGPASSWORD=secret/myapp/db#password -- psql -h db.example.com
+      holdfast run -method=approle role_id=ROLE secret_id=@secret-id -secret=secret/myapp/db -- ./app
       DB_PASSWORD='holdfast://secret/myapp/db#password' holdfast run -on-change=restart -- ./app
     """
+    login, command = _split_login(app, method, mount, command)
+    splay_s = parse_duration(splay, field="-splay").total_seconds()
+    if splay_s and on_change == "ignore":
+        raise LocalError("-splay delays a restart or a signal. Add -on-change.", field="-splay")
     if not command[0]:
         raise LocalError("the program's name is empty.", field="command")
     if on_change in SIGNALS:
@@ -139,9 +184,17 @@ def run(
         )
     from holdfast.client.agent.secrets import Secrets
     from holdfast.client.cli.project.layers import read_layers
+    from holdfast.client.cli.requests.command_client import QuietClient
+    from holdfast.client.renewal.login import keeper_of
 
     environment = program_environment(app)
-    with app.quiet_client() as client:
+    if login is not None:
+        environment = login.remove_from(environment)
+    with app.quiet_client(partial(QuietClient, auth=login)) as client:
+        keeper = keeper_of(client, partial(_warn, app))
+        if login is not None:
+            keeper.wait(app.config().timeout_s)
+        token = _Token(client, keeper)
         places = {path: locate(app, client, "", path) for path in dict.fromkeys(binding.path for binding in bindings)}
         news = threading.Event()
         secrets = Secrets(
@@ -167,8 +220,27 @@ def run(
         if on_change == "ignore" and not secrets.leased:
             client.close()
             _exec(command, variables)
-        threading.Thread(target=keep_token, args=(client, partial(_warn, app)), daemon=True).start()
-        return _Supervisor(app, secrets, read, news, command, on_change).run_until_exit(variables)
+        keeper.listeners.add(news.set)
+        keeper.start()
+        with contextlib.closing(keeper):
+            supervisor = _Supervisor(app, secrets, read, news, command, on_change, splay_s=splay_s, token=token)
+            return supervisor.run_until_exit(variables)
+
+
+def _split_login(
+    app: App, method: str, mount: str, arguments: tuple[str, ...]
+) -> tuple[CommandLogin | None, tuple[str, ...]]:
+    """Return the login that the flags and the leading NAME=VALUE arguments describe, and the command."""
+    if method == "token":
+        if mount:
+            raise LocalError("-path is the mount of an auth method. Add -method.", field="-path")
+        return None, arguments
+    from holdfast.client.cli.login.unattended import CommandLogin
+
+    credentials = tuple(itertools.takewhile(re.compile(r"\w+=").match, arguments))
+    if credentials == arguments:
+        raise LocalError("no program was specified. Add -- COMMAND.", field="command")
+    return CommandLogin(app, method, mount, credentials), arguments[len(credentials) :]
 
 
 def _references(environment: Mapping[str, str]) -> Iterable[EnvBinding]:
@@ -273,6 +345,22 @@ def _warn(app: App, text: str) -> None:
         app.caution(text)
 
 
+class _Token:
+    """Notices that a login has replaced the token with which the program's leases were obtained."""
+
+    def __init__(self, client: Client, keeper: TokenKeeper) -> None:
+        self._client = client
+        self._keeper = keeper
+        self._known = client.token
+
+    def take_replacement(self) -> float | None:
+        """Return when the previous token ends, if it was replaced since the last call."""
+        if (token := self._client.token) in ("", self._known):
+            return None
+        self._known = token
+        return self._keeper.previous_until_s
+
+
 class _Supervisor:
     """Runs the program as a child process, to renew its leases or to react to changed secrets, and forwards signals.
 
@@ -282,6 +370,7 @@ class _Supervisor:
     _wakeup: set when the variables changed or the program exited.
     _problem: the last warning about a failed read.
     _lost_layer: the error of a layer that is now missing, denied or held, which stops the program.
+    _leased_until_s: when the first lease in the program's environment ends, which limits the splay.
     _replacing: whether no program is currently running to receive a signal.
     _held: the signals that arrived while the program is being started, or None at other times.
     _ended: the terminating signal that was received, or 0 while changes should still restart the program.
@@ -296,7 +385,13 @@ class _Supervisor:
         news: threading.Event,
         command: Sequence[str],
         on_change: str,
+        *,
+        splay_s: float = 0.0,
+        token: _Token | None = None,
     ) -> None:
+        self._token = token
+        self._splay = Splay(splay_s)
+        self._leased_until_s = math.inf
         self._app = app
         self._secrets = secrets
         self._read = read
@@ -377,7 +472,7 @@ class _Supervisor:
 
     def _follow(self) -> None:
         while not self._finished.is_set():
-            delay_s = min(self._secrets.due_s, self._reload.due_s) - elapsed_s()
+            delay_s = min(self._secrets.due_s, self._reload.due_s, self._splay.due_s) - elapsed_s()
             self._news.wait(max(0.0, min(delay_s, threading.TIMEOUT_MAX)))  # 49 days on Windows
             self._news.clear()
             if self._finished.is_set():
@@ -387,7 +482,13 @@ class _Supervisor:
 
     def _refresh(self, before: dict[str, str]) -> dict[str, str]:
         """Return the current variables, or `before` while the secrets cannot be read."""
+        previous_until_s = None if self._token is None else self._token.take_replacement()
         if self._on_change == "ignore":
+            if previous_until_s is not None and self._secrets.leased:
+                _warn(
+                    self._app,
+                    "the program's leases end soon, with their token; -on-change=restart would fetch new credentials.",
+                )
             for path in self._secrets.renew():
                 _warn(
                     self._app,
@@ -397,6 +498,10 @@ class _Supervisor:
         from holdfast.client.agent.secrets import Pending
         from holdfast.client.cli.project.layers import is_lost_layer
 
+        if previous_until_s is not None:
+            if self._secrets.leased:
+                self._leased_until_s = min(self._leased_until_s, self._secrets.leased_until_s, previous_until_s)
+            self._secrets.clear_leases()
         self._secrets.begin()
         variables = None
         problem = ""
@@ -416,8 +521,19 @@ class _Supervisor:
             _warn(self._app, problem)
         self._problem = problem
         latest = before if variables is None else variables
-        is_due = self._reload.admits(elapsed_s(), is_wanted=latest != before, is_settling=self._secrets.is_settling)
-        return latest if is_due else before
+        return latest if self._admits_change(variables, before) else before
+
+    def _admits_change(self, variables: dict[str, str] | None, before: dict[str, str]) -> bool:
+        """Return whether the program gets changed variables now. None means that they cannot be read."""
+        now_s, leased_until_s = elapsed_s(), self._secrets.leased_until_s
+        is_wanted = variables not in (None, before)
+        self._leased_until_s = leased_until_s if variables == before else min(self._leased_until_s, leased_until_s)
+        is_settled = self._reload.admits(now_s, is_wanted=is_wanted, is_settling=self._secrets.is_settling)
+        is_waiting = is_wanted and self._splay.due_s < math.inf
+        if not self._splay.admits(now_s, is_wanted=is_settled or is_waiting, deadline_s=self._leased_until_s):
+            return False
+        self._leased_until_s = leased_until_s
+        return True
 
     def _forward_signal(self, number: int, _frame: object) -> None:
         if number == signal.SIGTERM or (self._replacing and number in signals.INTERRUPTS):

@@ -269,18 +269,23 @@ def _by_github(app: App, arguments: tuple[str, ...], path: str) -> LogicalRespon
 
 
 def _by_ticket(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
+    service = _parse_parameters(app, arguments, ("service",)).get("service") or _prompt(app, "Service")
+    return _send_login(app, path, kerberos_authorization(service))
+
+
+def kerberos_authorization(service: str) -> dict[str, str]:
+    """Return the data of a Kerberos login, from the ticket cache. Raises LocalError."""
     from base64 import b64encode
 
     from holdfast.common.gssapi import GssError, token_for
 
-    service = _parse_parameters(app, arguments, ("service",)).get("service") or _prompt(app, "Service")
     try:
         ticket = token_for(service)
     except GssError as error:
         raise LocalError(
             f"cannot get a Kerberos ticket for {service}: {error}. See kinit and klist.", field="service"
         ) from None
-    return _send_login(app, path, {"authorization": f"Negotiate {b64encode(ticket).decode()}"})
+    return {"authorization": f"Negotiate {b64encode(ticket).decode()}"}
 
 
 def _send_login(app: App, path: str, fields: dict[str, str]) -> LogicalResponse:

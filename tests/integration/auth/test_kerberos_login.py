@@ -20,7 +20,7 @@ from support.servers.slapd import BASE, PASSWORDS, SEARCHER, slapd
 from support.servers.vault_server import vault_command
 
 from holdfast.auth.kerberos import USED_S, KerberosMethod
-from holdfast.client.agent.login import Login
+from holdfast.client.agent.login import AutoAuth
 from holdfast.client.agent.settings import Method
 from holdfast.client.local_errors import LocalError
 from holdfast.common.gssapi import token_for
@@ -160,7 +160,7 @@ def test_agent_logs_in_as_the_configured_principal(
 
     def user_of(**settings: str) -> str:
         method = Method("kerberos", "machines", config={"service": SERVICE, **settings})
-        return str(Login(method, running.config()).log_in()["metadata"]["user"])
+        return str(AutoAuth(method, running.config()).log_in()["metadata"]["user"])
 
     assert user_of(keytab_path=keytab) == "web", "the ticket cache has ada's ticket"
     assert user_of(keytab_path=keytab, username="batch", realm="EXAMPLE.COM") == "batch"

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 import pytest
 from support.seeds import select_seeds
 
-from holdfast.client.agent.schedule import Backoff, Graph, Request, State, Value
+from holdfast.client.renewal.schedule import Backoff, Graph, Request, State, Value
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
 
 SEEDS = select_seeds(30)

@@ -4,6 +4,7 @@ import json
 import math
 from collections.abc import Callable
 from concurrent.futures import wait
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -81,7 +82,7 @@ def settle(agent: Agent, *hanging: str) -> int | None:
 
 def without_login(agent: Agent) -> Agent:
     """Let an agent that has no cluster regard its token as valid."""
-    agent._token.adopt(Cluster().client)
+    agent._token.adopt(lambda: nullcontext(Cluster().client.logical))
     assert agent._token.input.due_s == math.inf
     return agent
 

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from holdfast.client.agent import cloud_logins
-from holdfast.client.agent.login import Login
+from holdfast.client.agent.login import AutoAuth
 from holdfast.client.agent.settings import Method
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
@@ -75,7 +75,7 @@ def test_bad_response_raises_error_without_echo(cloud: Cloud) -> None:
 
 def test_without_a_token_file_the_settings_of_vault_agent_are_required() -> None:
     with pytest.raises(LocalError, match="azure needs resource"):
-        Login(Method("azure", "azure", config={"role": "web"}), ClientConfig())
+        AutoAuth(Method("azure", "azure", config={"role": "web"}), ClientConfig())
 
 
 def test_azures_default_credentials_use_our_tls_settings() -> None:

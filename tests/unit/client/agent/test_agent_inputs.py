@@ -14,8 +14,8 @@ from support.processes.running import eventually
 from support.virtual.virtual_agent import Cluster, lease, passwords, settle
 
 from holdfast.client.agent.agent import Agent
-from holdfast.client.agent.schedule import State
 from holdfast.client.local_errors import LocalError
+from holdfast.client.renewal.schedule import State
 from holdfast.client.results import LogicalResponse
 from holdfast.proto.errors import (
     ENGINE_FAILURE,
@@ -121,7 +121,7 @@ def test_token_file_is_read_again_after_its_last_second(tmp_path: Path, expire_t
     method = {"type": "token_file", "config": {"token_file_path": str(file)}}
     agent = cluster.agent(passwords(tmp_path / "a"), auto_auth={"method": method})
     del agent._login.log_in  # the scripted login
-    with mock.patch("holdfast.client.agent.login.Client", return_value=nullcontext(cluster.client)):
+    with mock.patch("holdfast.client.renewal.login.Client", return_value=nullcontext(cluster.client)):
         settle(agent)
         file.write_text("new")
         cluster.run(agent, 2)
@@ -132,7 +132,7 @@ def test_token_is_renewed_with_the_certificate_of_its_login(tmp_path: Path) -> N
     method = {"type": "cert", "config": {"client_cert": "web.crt", "client_key": "web.key"}}
     cluster = Cluster(login=token(300), **{RENEW_SELF: token(300)})
     agent = cluster.agent(passwords(tmp_path / "a"), auto_auth={"method": method})
-    with mock.patch("holdfast.client.agent.login.Client", return_value=nullcontext(cluster.client)) as connect:
+    with mock.patch("holdfast.client.renewal.login.Client", return_value=nullcontext(cluster.client)) as connect:
         cluster.run(agent, 210)
     [config] = connect.call_args.args
     assert (config.client_cert_file, config.token, cluster.count(RENEW_SELF)) == (Path("web.crt"), "t", 1)

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from holdfast.client.agent.login import _METHODS, Login
+from holdfast.client.agent.login import _METHODS, AutoAuth
 from holdfast.client.agent.settings import Method
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 
 
 def sent(type_: str, **config: Any) -> tuple[str, dict[str, str]]:
-    login = Login(Method(type_, type_, config=config), ClientConfig())
+    login = AutoAuth(Method(type_, type_, config=config), ClientConfig())
     return login._data(login, config)
 
 
@@ -43,7 +43,7 @@ def test_deleted_credential_file_is_cached(tmp_path: Path) -> None:
     role, secret = tmp_path / "role", tmp_path / "secret"
     role.write_text("r")
     config = {"role_id_file_path": str(role), "secret_id_file_path": str(secret)}
-    login = Login(Method("approle", "approle", config=config), ClientConfig())
+    login = AutoAuth(Method("approle", "approle", config=config), ClientConfig())
     data = _METHODS["approle"][0]
     with pytest.raises(LocalError, match="does not exist yet"):
         data(login, config)

@@ -15,11 +15,10 @@ from support.processes.running import eventually
 from support.processes.signals import signal_to_another_thread
 from support.virtual.virtual_agent import Cluster
 
-from holdfast.client import renewal
 from holdfast.client.agent import secrets, watches
 from holdfast.client.cli.commands import run
 from holdfast.client.results import KvEventKind, LogicalResponse
-from holdfast.proto.errors import OutcomeUnknown, Overloaded, PermissionDenied, Unavailable
+from holdfast.proto.errors import PermissionDenied, Unavailable
 
 
 @pytest.fixture
@@ -164,39 +163,3 @@ def test_a_signal_that_arrives_while_the_program_starts_reaches_it_once(
     with supervisor._start({}) as process:
         process.terminate()
     assert process.returncode == -ended_by
-
-
-def renewals(
-    ttl: int, *answers: int | Exception, uses: int = 0, renewable: bool = True
-) -> tuple[list[float], list[str]]:
-    """Return the delays between renewals and the messages, for the given responses."""
-    client, rests, said = mock.Mock(), list[float](), list[str]()
-    client.logical.read.return_value.data = {"ttl": ttl, "renewable": renewable, "num_uses": uses}
-    client.logical.write.side_effect = [
-        one if isinstance(one, Exception) else mock.Mock(auth={"lease_duration": one, "renewable": True})
-        for one in answers
-    ]
-    renewal.keep_token(client, said.append, sleep=lambda rest_s: rests.append(round(rest_s, 3)))
-    return rests, said
-
-
-def test_token_is_renewed_until_max_ttl() -> None:
-    assert renewals(90, 90, 30, 0) == ([60, 60, 20], [])
-    assert renewals(0) == ([], [])
-
-
-@pytest.mark.parametrize("kind", [{"uses": 5}, {"renewable": False}])
-def test_unrenewed_token_warns_that_its_leases_expire(kind: dict[str, int]) -> None:
-    rests, (said,) = renewals(90, **kind)
-    assert (rests, "expires in 90 s, along with all its leases" in said) == ([], True)
-
-
-def test_failed_token_renewal_is_retried_before_expiry() -> None:
-    for passing in (Unavailable("away"), OutcomeUnknown("was it done?"), Overloaded("quota")):
-        assert renewals(90, passing, 90, 0) == ([60, 20, 60], [])
-    assert renewals(90, *[Unavailable("away")] * 5) == ([60, 20, 6.667, 2.222, 0.741], [])
-
-
-def test_non_renewable_token_warns_of_expiry() -> None:
-    rests, (said,) = renewals(90, PermissionDenied("no"))
-    assert (rests, "not renewed" in said) == ([60], True)

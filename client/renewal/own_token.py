@@ -1,19 +1,22 @@
-"""The agent's token, as an input: it is renewed or replaced in the background, with its own backoff."""
+"""A program's token, as an input: it is renewed or replaced in the background, with its own backoff."""
 
 import math
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from holdfast.client.agent import background
-from holdfast.client.agent.schedule import Backoff, Input, Retry, State, Value
-from holdfast.client.renewal import RENEW_AT
+from holdfast.client.renewal import background
+from holdfast.client.renewal.schedule import RENEW_AT, Backoff, Input, Retry, State, Value
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied, Unauthenticated
 
 if TYPE_CHECKING:
-    from holdfast.client.sync import Client
+    from holdfast.client.api import Logical
+
+type Connect = Callable[[], AbstractContextManager[Logical]]
+"""Returns the API, with the token."""
 
 _REPLACE_AT = 0.9
 """The fraction of its TTL after which a token that cannot be renewed is replaced."""
@@ -30,21 +33,22 @@ class OwnToken:
     """Keeps a token valid.
 
     log_in: returns a login's `auth` object. None if the token was given, and cannot be replaced.
-    renew: renews a client's token, and returns the `auth` object.
     on_result: called from any thread when `collect` has work.
+    jitter: returns a factor for the time until a renewal or a replacement.
     """
 
     def __init__(
         self,
         log_in: Callable[[], Mapping[str, Any]] | None,
-        renew: Callable[[Client], Mapping[str, Any]],
         backoff: Backoff,
         clock: Callable[[], float],
         on_result: Callable[[], None],
+        *,
+        jitter: Callable[[], float] = lambda: 1.0,
     ) -> None:
         self.input = Input[_Grant](backoff)
         self._log_in = log_in
-        self._send_renewal = renew
+        self._jitter = jitter
         self._clock = clock
         self._on_result = on_result
         self._result: Future[Value[_Grant]] | None = None
@@ -53,7 +57,7 @@ class OwnToken:
         self._rejections = Retry(backoff)
         """Delays the logins while each new token is soon rejected, as one with a use limit is."""
 
-    def send(self, client: Client) -> None:
+    def send(self, connect: Connect) -> None:
         """Start a renewal, a login or a lookup."""
         self.input.start(self._clock())
         value = self.input.value
@@ -65,12 +69,12 @@ class OwnToken:
             self._result = background.start(partial(self._replace, self._log_in), self._on_result)
         elif value is not None and value.is_renewable:  # even after its expiry: a sink's reader may have renewed it
             self._result = background.start(
-                partial(_confirm, value, partial(self._renew, client, value)), self._on_result
+                partial(_confirm, value, partial(self._renew, connect, value)), self._on_result
             )
         elif value is not None and self._is_suspect:
-            self._result = background.start(partial(_confirm, value, partial(self._look_up, client)), self._on_result)
+            self._result = background.start(partial(_confirm, value, partial(self._look_up, connect)), self._on_result)
         elif self._log_in is None:
-            self._result = background.start(partial(self._look_up, client), self._on_result)
+            self._result = background.start(partial(self._look_up, connect), self._on_result)
         else:
             self._is_logging_in = True
             self._result = background.start(partial(self._replace, self._log_in), self._on_result)
@@ -93,9 +97,9 @@ class OwnToken:
         self._is_suspect = False
         return value.content.new_token
 
-    def adopt(self, client: Client) -> None:
-        """Continue with a client's token instead of logging in. Raises HoldfastError."""
-        value = self._look_up(client)
+    def adopt(self, connect: Connect) -> None:
+        """Continue with an existing token instead of logging in. Raises HoldfastError."""
+        value = self._look_up(connect)
         self.input.start(self._clock())
         self.input.succeed(value)
 
@@ -114,6 +118,12 @@ class OwnToken:
             self._result = None
             self.input.restart()
 
+    def abandon(self) -> None:
+        """Repeat the outstanding request, whose thread does not exist in a forked child."""
+        self._result = None
+        if self.input.request is not None:
+            self.input.restart()
+
     def _delay_login(self) -> None:
         rejections = self._rejections
         if rejections.due_s + rejections.backoff.max_s < self._clock():
@@ -123,17 +133,19 @@ class OwnToken:
         at_s = max(self._clock(), self.input.due_s)
         rejections.fail(Unauthenticated("the token was rejected."), at_s)
 
-    def _renew(self, client: Client, value: Value[_Grant]) -> Value[_Grant]:
-        auth = self._send_renewal(client)
+    def _renew(self, connect: Connect, value: Value[_Grant]) -> Value[_Grant]:
+        with connect() as logical:
+            auth = logical.write("auth/token/renew-self").auth or {}
         ttl_s = float(auth.get("lease_duration") or 0)
         if ttl_s <= (0 if self._log_in is None else value.content.ttl_s / 2):  # near its maximum TTL
             return _ending(self._clock() + ttl_s)
         return self._schedule(_Grant(ttl_s), is_renewable=bool(auth.get("renewable")))
 
-    def _look_up(self, client: Client) -> Value[_Grant]:
-        data = client.logical.read("auth/token/lookup-self").data or {}
-        ttl_s = float(data.get("ttl") or (1 if data.get("expire_time") else 0))  # the last second is rounded to 0
-        return self._schedule(_Grant(ttl_s), is_renewable=bool(data.get("renewable")))
+    def _look_up(self, connect: Connect) -> Value[_Grant]:
+        with connect() as logical:
+            data = logical.read("auth/token/lookup-self").data or {}
+        is_renewable = bool(data.get("renewable")) and not data.get("num_uses")  # each renewal would consume a use
+        return self._schedule(_Grant(remaining_ttl_s(data)), is_renewable=is_renewable)
 
     def _replace(self, log_in: Callable[[], Mapping[str, Any]]) -> Value[_Grant]:
         auth = log_in()
@@ -145,8 +157,13 @@ class OwnToken:
             return Value(content=grant, due_s=math.inf)
         now_s = self._clock()
         replace_at = 1.0 if self._log_in is None else _REPLACE_AT
-        due_s = now_s + grant.ttl_s * (RENEW_AT if is_renewable else replace_at)
+        due_s = now_s + grant.ttl_s * (RENEW_AT if is_renewable else replace_at) * self._jitter()
         return Value(content=grant, due_s=due_s, expires_s=now_s + grant.ttl_s, is_renewable=is_renewable)
+
+
+def remaining_ttl_s(token_data: Mapping[str, Any]) -> float:
+    """Return the TTL in a token's lookup, or 0 if it never expires. The lookup rounds the last second to 0."""
+    return float(token_data.get("ttl") or (1 if token_data.get("expire_time") else 0))
 
 
 def _confirm(value: Value[_Grant], request: Callable[[], Value[_Grant]]) -> Value[_Grant]:

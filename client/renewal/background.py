@@ -1,4 +1,4 @@
-"""Runs slow work beside the main loop. An executor would delay the exit until a hanging request ends."""
+"""Runs slow work beside a loop. An executor would delay the exit until a hanging request ends."""
 
 import threading
 from collections.abc import Callable

@@ -1,10 +1,11 @@
 """Decides when each input is requested, whether its value may be used, and which readers it affects.
 
-An input is the token or a secret. A reader is a template, or the environment of `holdfast run`. This is a pure state
-machine: the caller passes the time, sends the requests, and reports their results.
+An input is the token or a secret. A reader is an agent's template, or the environment of `holdfast run`. This is a pure
+state machine: the caller passes the time, sends the requests, and reports their results.
 """
 
 import math
+import secrets
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from enum import IntEnum
@@ -19,6 +20,15 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
+
+RENEW_AT = 2 / 3
+"""The fraction of its TTL after which a token or lease is renewed."""
+
+TRANSIENT_ERRORS = (Unavailable, Overloaded, OutcomeUnknown, NamespaceLocked)
+"""Transient errors, which say nothing about the token or lease. Renewal is retried until it expires."""
+
+CLOCK_CHECK_S = 5.0
+"""The longest that a client's thread sleeps, because a sleep does not count the time that the machine is suspended."""
 
 BURST = 16
 BURST_S = 0.25
@@ -40,6 +50,8 @@ STALE_S = 86_400.0
 """The default time for which a value without an expiry is used after its input began to fail."""
 
 _DENIALS = (PermissionDenied, Unauthenticated, NamespaceLocked)
+
+_RANDOM = secrets.SystemRandom()
 
 
 def is_tolerated(error: HoldfastError) -> bool:
@@ -75,6 +87,15 @@ class Backoff:
         """Return the delay after a number of consecutive failures."""
         delay_s = min(self.min_s * (1 << min(failures - 1, 16)), self.max_s) * self.jitter()
         return delay_s if error.retryable else max(delay_s, self.rejected_s)
+
+
+def jitter() -> float:
+    """Return a factor that shortens a delay, so that programs that started together drift apart."""
+    return _RANDOM.uniform(0.75, 1.0)
+
+
+CLIENT_BACKOFF = Backoff(min_s=0.5, max_s=10.0, jitter=jitter)
+"""For a client's token and leases. It is short, because calls wait for the next login."""
 
 
 @dataclass
@@ -305,6 +326,32 @@ class Graph[K: Hashable, T]:
     def _free_slots(self, now_s: float) -> int:
         requests = (source.request for source in self.inputs.values())
         return max(0, BURST - sum(request is not None and now_s < request.sent_s + BURST_S for request in requests))
+
+
+class Splay:
+    """Delays an action by a random part of `limit_s`, so that replicas do not act together.
+
+    draw: returns a random number from 0 to 1.
+    """
+
+    def __init__(self, limit_s: float, draw: Callable[[], float] = _RANDOM.random) -> None:
+        self.due_s = math.inf
+        self._limit_s = limit_s
+        self._draw = draw
+        self._share = self._began_s = 0.0
+
+    def admits(self, now_s: float, *, is_wanted: bool, deadline_s: float) -> bool:
+        """Return whether to act now. The delay takes at most half of the time until the deadline, which may move."""
+        if is_wanted and self.due_s == math.inf:
+            self._share = self._draw()
+            self._began_s = now_s
+        if is_wanted:
+            span_s = max(0.0, min(self._limit_s, (deadline_s - self._began_s) / 2))
+            self.due_s = self._began_s + self._share * span_s
+            if now_s < self.due_s:
+                return False
+        self.due_s = math.inf
+        return is_wanted
 
 
 class Settling:

@@ -1,0 +1,89 @@
+"""Turns the arguments of `holdfast login` into a login that `holdfast run` can repeat without a person."""
+
+import os
+from collections.abc import Mapping, Sequence
+from typing import override
+
+from holdfast.client.cli.app import App, hidden
+from holdfast.client.cli.login.aws import KNOWN, signed_request
+from holdfast.client.cli.login.commands import kerberos_authorization
+from holdfast.client.config import VARIABLE_PREFIXES, ClientConfig
+from holdfast.client.local_errors import LocalError
+from holdfast.client.renewal.methods import POD_TOKEN, Auth, Certificate, Credential, CredentialFile
+from holdfast.common.passwords import without_final_newline
+
+_BY_JWT = ("jwt",), ("role",)
+_BY_PASSWORD = ("username", "password"), ()
+_PARAMETERS: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
+    "approle": (("role_id",), ("secret_id",)),
+    "aws": ((), KNOWN),
+    "azure": _BY_JWT,
+    "cert": ((), ("name",)),
+    "gcp": _BY_JWT,
+    "github": (("token",), ()),
+    "jwt": _BY_JWT,
+    "kerberos": (("service",), ()),
+    "kubernetes": (("role", "jwt"), ()),
+    "ldap": _BY_PASSWORD,
+    "radius": _BY_PASSWORD,
+    "userpass": _BY_PASSWORD,
+}
+"""The required and the optional parameters of each method."""
+
+_PUBLIC = ("header_value", "name", "region", "role", "service", "username")
+
+
+class CommandLogin(Auth):
+    """The login of `-method`, `-path` and NAME=VALUE. A value `@FILE` is read for each login. Raises LocalError."""
+
+    def __init__(self, app: App, method: str, path: str, arguments: Sequence[str]) -> None:
+        self._method = method
+        self._values = _parse(app, method, arguments)
+        super().__init__(path or method, self._values)
+
+    @override
+    def connection(self, config: ClientConfig) -> ClientConfig:
+        return Certificate().connection(config) if self._method == "cert" else config
+
+    @override
+    def request(self) -> tuple[str, dict[str, str]]:
+        path, data = super().request()
+        if "username" in data:
+            return f"{path}/{data.pop('username')}", data
+        if self._method == "kerberos":
+            return path, kerberos_authorization(data["service"])
+        return path, signed_request(data) if self._method == "aws" else data
+
+    def remove_from(self, environment: Mapping[str, str]) -> dict[str, str]:
+        """Return an environment without the variables that hold a credential, or name the login's certificate."""
+        values = (value() if callable(value) else value for name, value in self._values.items() if name not in _PUBLIC)
+        credentials = {value.strip() for value in values} - {""}
+        settings = ("CLIENT_CERT", "CLIENT_KEY") if self._method == "cert" else ()
+        names = {f"{prefix}_{setting}" for prefix in VARIABLE_PREFIXES for setting in settings}
+        return {
+            name: value for name, value in environment.items() if name not in names and value.strip() not in credentials
+        }
+
+
+def _parse(app: App, method: str, arguments: Sequence[str]) -> dict[str, Credential]:
+    required, optional = _PARAMETERS[method]
+    pairs = [argument.split("=", 1) for argument in arguments]
+    names = [name for name, _ in pairs]
+    if len(set(names)) < len(names) or not set(names) <= {*required, *optional}:
+        accepted = ", ".join((*required, *optional))
+        raise LocalError(f"-method={method} accepts only {accepted}, each once, as NAME=VALUE.", field="data")
+    literal = app.data(tuple(f"{name}={value}" for name, value in pairs if not value.startswith("@"))).fields
+    values: dict[str, Credential] = {name: without_final_newline(value) for name, value in literal.items()}
+    for name, value in pairs:
+        if value.startswith("@"):
+            trim = without_final_newline if name == "password" else str.strip
+            values[name] = CredentialFile(os.path.expanduser(value[1:]), field=name, trim=trim)
+    if method == "kubernetes":
+        values.setdefault("jwt", CredentialFile(POD_TOKEN, field="jwt"))
+    if method == "github":
+        values.setdefault("token", app.environment.get("VAULT_AUTH_GITHUB_TOKEN", ""))
+    if "password" in required and "password" not in values and app.interactive:
+        values["password"] = hidden("Password (will be hidden): ")
+    if missing := [name for name in required if not values.get(name)]:
+        raise LocalError(f"-method={method} needs {missing[0]}=VALUE or {missing[0]}=@FILE.", field="data")
+    return values

@@ -1,0 +1,122 @@
+"""Sends the logins and renewals of an `Auth`, and keeps a wrong credential from locking its account."""
+
+import dataclasses
+import hashlib
+import math
+import weakref
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, nullcontext
+from typing import Any
+
+from holdfast.client.api import Logical
+from holdfast.client.config import ClientConfig, checked_token, has_tls_pipe
+from holdfast.client.local_errors import LocalError
+from holdfast.client.renewal.methods import Auth
+from holdfast.client.renewal.own_token import remaining_ttl_s
+from holdfast.client.renewal.token_keeper import TokenKeeper
+from holdfast.client.session import ClientState
+from holdfast.client.sync import FORK_HANDLERS, Client
+from holdfast.common.clock import elapsed_s
+from holdfast.proto.errors import LOGIN_METHOD, FailedPrecondition, HoldfastError, NotFound, Unauthenticated
+
+REJECTED_S = 3600.0
+"""How long a rejected password or secret ID is not sent again.
+
+By default, five failures lock a name unless 15 minutes pass between two of them. Four replicas that fail once an hour
+always leave such a gap.
+"""
+
+_METHODS_WITH_LOCKOUT = ("approle", "ldap", "radius", "userpass")
+
+
+class Login:
+    """Logs in at the cluster of `config`. Each request has a new connection, which reads the TLS files again."""
+
+    def __init__(self, auth: Auth, config: ClientConfig) -> None:
+        self._auth = auth
+        self.use(config)
+
+    def __repr__(self) -> str:
+        return f"<Login with {self._auth!r}>"
+
+    def use(self, config: ClientConfig) -> None:
+        """Log in at this cluster from now on. Raises LocalError."""
+        self.config = self._auth.connection(dataclasses.replace(config, token="", wrap_ttl_s=0))
+
+    def connect(self, token: str) -> Client:
+        """Return a new client with the settings of the login. The caller must close it."""
+        return Client(dataclasses.replace(self.config, token=token))
+
+    def log_in(self) -> Mapping[str, Any]:
+        """Log in and return the response's `auth` object. Raises HoldfastError."""
+        path, data = self._auth.request()
+        if not path:
+            return self._look_up(checked_token(data["token"]))
+        path = f"auth/{self._auth.mount}/{path}"
+        digest = hashlib.sha256(ascii((self.config.targets, self.config.namespace, path, data)).encode()).digest()
+        if (wait_s := self._auth.rejections.get(digest, -math.inf) + REJECTED_S - elapsed_s()) > 0:
+            raise Unauthenticated(
+                f"auth/{self._auth.mount} rejected these credentials. To avoid a lockout, they are not sent again for"
+                f" {math.ceil(wait_s / 60)} min. Replace them, or restart the program."
+            )
+        try:
+            with self.connect("") as client:
+                response = client.logical.write(path, data)
+        except Unauthenticated as error:
+            if LOGIN_METHOD not in error.details:  # a login path would not have required a token
+                raise NotFound(
+                    f"no auth method is enabled at auth/{self._auth.mount}/. See `holdfast auth list` for its path."
+                ) from None
+            if error.details[LOGIN_METHOD] in _METHODS_WITH_LOCKOUT:
+                self._auth.rejections[digest] = elapsed_s()
+            raise
+        auth = response.auth or {}
+        if auth.get("mfa_requirement"):
+            raise FailedPrecondition(
+                "this login requires MFA, which a program cannot provide: exempt it from the login enforcement."
+            )
+        if not auth.get("client_token"):
+            raise HoldfastError(f"the login response contains no token. Check that {path} is an auth method's login.")
+        return auth
+
+    def _look_up(self, token: str) -> Mapping[str, Any]:
+        with self.connect(token) as client:
+            data = client.logical.read("auth/token/lookup-self").data or {}
+        return {"client_token": token, "lease_duration": remaining_ttl_s(data), "renewable": data.get("renewable")}
+
+
+def keep_logged_in(client: object, state: ClientState, auth: Auth, clock: Callable[[], float]) -> None:
+    """Give a client's state a keeper, which stops when the client is collected. Raises LocalError."""
+    if not isinstance(auth, Auth):
+        raise LocalError("auth must be a login, such as AppRole(...). A token belongs in ClientConfig.", field="auth")
+    login = Login(auth, state.config)
+    if has_tls_pipe(vars(login.config)):
+        raise LocalError("the TLS files are read for each login, so they cannot be pipes.", field="tls")
+
+    def log_in() -> Mapping[str, Any]:
+        try:
+            return login.log_in()
+        except HoldfastError:
+            raise
+        except Exception as error:  # noqa: BLE001 - from the program's own function, and it may quote credentials
+            raise LocalError(f"cannot get the credentials: {type(error).__name__}.", field="auth") from None
+
+    @contextmanager
+    def connect() -> Iterator[Logical]:
+        with login.connect(state.token) as connection:
+            yield connection.logical
+
+    def use_token(token: str) -> None:
+        state.token = token
+
+    state.token = ""
+    state.keeper = keeper = TokenKeeper(log_in, connect, clock, use_token=use_token)
+    FORK_HANDLERS[keeper] = TokenKeeper.reset_after_fork
+    weakref.finalize(client, keeper.close_soon)
+
+
+def keeper_of(client: Client, warn: Callable[[str], None]) -> TokenKeeper:
+    """Return the keeper of a client with `auth`, or else one that renews its token. The caller starts and closes it."""
+    keeper = client._state.keeper or TokenKeeper(None, lambda: nullcontext(client.logical), elapsed_s)  # noqa: SLF001
+    keeper.warn = warn
+    return keeper
