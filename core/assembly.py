@@ -44,7 +44,7 @@ from holdfast.core.pipeline.stored_names import StoredNames
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.core.policy import Policy
-from holdfast.core.policy.approvals import approval_mounts
+from holdfast.core.policy.approval_routes import approval_mounts
 from holdfast.core.policy.engine import policy_mounts
 from holdfast.core.policy.imported import policy_import_mounts
 from holdfast.core.policy.passwords import password_mounts

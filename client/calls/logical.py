@@ -1,10 +1,11 @@
 """The calls of LogicalService: any engine by path, as in `secret/data/myapp/db`."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from holdfast.client.calls.call import Call, decode_object, encode_object, text
+from holdfast.client.local_errors import ApprovalRequired
 from holdfast.client.results import LogicalResponse
 from holdfast.client.retry import Effect
 from holdfast.proto.v1 import logical_pb2 as pb
@@ -82,7 +83,27 @@ def _execute(
     return Call(_METHOD, request, pb.ExecuteResponse, _to_response, effect, stale=stale)
 
 
+def approval_required(
+    request_id: str, operation: str, path: str, factors: Sequence[Mapping[str, Any]], notes: Sequence[str] = ()
+) -> ApprovalRequired:
+    """Return the result of a request that lacks approvals. factors: as the node describes them."""
+    missing = [(one["required"] - one["approvals"], " or ".join(one["groups"])) for one in factors]
+    approvers = " and ".join(f"{n} member{'s' * (n > 1)} of {groups}" for n, groups in missing if n > 0)
+    message = f"request {request_id} waits for approval by {approvers}, and has not run"
+    details = {"id": request_id, "approvers": approvers, "request": f"{operation} {path}"}
+    return ApprovalRequired("; ".join((message, *notes)) + ".", details=details)
+
+
 def _to_response(response: pb.ExecuteResponse) -> LogicalResponse:
+    """Raises ApprovalRequired for a held request, whose response would look like an empty one."""
+    info = decode_object(response.wrap_info)
+    if info is not None and "factors" in info:
+        request_id = info["namespace"] + info["accessor"]
+        held = approval_required(
+            request_id, info["operation"], info["creation_path"], info["factors"], response.warnings
+        )
+        held.wrap_info = info
+        raise held
     return LogicalResponse(
         decode_object(response.data),
         tuple(response.warnings),
@@ -91,5 +112,5 @@ def _to_response(response: pb.ExecuteResponse) -> LogicalResponse:
         response.lease_id,
         response.lease_duration_s,
         response.renewable,
-        decode_object(response.wrap_info),
+        info,
     )

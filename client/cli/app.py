@@ -19,17 +19,18 @@ from holdfast.client.cli.output.errors import (
     format_as_vault,
     format_for_stderr,
 )
-from holdfast.client.cli.output.formats import Format, raw, to_json, to_yaml
+from holdfast.client.cli.output.formats import Format, plain, raw, to_json, to_yaml
 from holdfast.client.cli.target import Target
 from holdfast.client.config import (
     ClientConfig,
     lookup,
 )
-from holdfast.client.local_errors import LocalError
+from holdfast.client.local_errors import ApprovalRequired, LocalError
 from holdfast.proto.errors import HoldfastError, NotFound
 
 if TYPE_CHECKING:
     from holdfast.client.cli.requests.api_client import ApiClient
+    from holdfast.client.cli.requests.command_client import QuietClient
     from holdfast.client.cli.vault.client import VaultClient
     from holdfast.client.sync import Client
 
@@ -87,11 +88,8 @@ class App(Target):
         with self.client() as client:
             client.logical.delete(path, data)
 
-    def quiet_client(self, make: Callable[[ClientConfig], Client] | None = None, /, **overrides: Any) -> Client:
-        """Return a client that does not print warnings, for commands that send many requests.
-
-        make: a subclass of `QuietClient` to use instead.
-        """
+    def quiet_client(self, **overrides: Any) -> Client:
+        """Return a client that does not print warnings, for commands that send many requests."""
         from holdfast.client.cli.requests.command_client import QuietClient
 
         if self.replaces_responses:
@@ -99,7 +97,7 @@ class App(Target):
                 "this command sends many requests, so it does not support -output-curl-string, -output-policy or"
                 " -wrap-ttl."
             )
-        return self._create_client(make or QuietClient, overrides)
+        return self._create_client(QuietClient, overrides)
 
     @property
     def replaces_responses(self) -> bool:
@@ -128,8 +126,19 @@ class App(Target):
             if obstacle := find_obstacle(context, as_policy=self.shows_policy):
                 raise LocalError(f"{obstacle}. Nothing was done.")
 
-    def _create_client(self, make: Callable[[ClientConfig], Client], overrides: Mapping[str, Any]) -> Client:
-        return make(self.connection_config(**overrides))
+    def _create_client(self, make: Callable[[ClientConfig], QuietClient], overrides: Mapping[str, Any]) -> Client:
+        config = self.connection_config(**overrides)
+        waits = self.settings.get("wait_for_approval")
+        if waits and config.wrap_ttl_s:
+            raise LocalError("-wait-for-approval cannot be combined with -wrap-ttl.", field="wrap_ttl")
+        client = make(config)
+        client.approval_reason = self.settings.get("approval_reason", "")
+        client.announce_wait = self._announce_wait if waits else None
+        return client
+
+    def _announce_wait(self, held: ApprovalRequired) -> None:
+        text = f"Waiting for {held.approvers} to run `holdfast request approve {held.id}`. Ctrl-C keeps the request."
+        click.echo(plain(text), err=True)
 
     def show(self, value: object, text: Callable[[], str]) -> None:
         """Print `value` in the selected format. `text` renders the table format."""

@@ -33,6 +33,19 @@ CONTEXT_OPTION = _global(
     shell_complete=completers.contexts,
 )
 
+APPROVAL_OPTIONS = (
+    _global(
+        "--reason", "approval_reason", "What to tell the approvers, if a policy requires approval.", metavar="TEXT"
+    ),
+    _global(
+        "--wait-for-approval",
+        "wait_for_approval",
+        "If a policy requires approval, wait for it and then continue.",
+        is_flag=True,
+        default=None,
+    ),
+)
+
 GLOBAL_OPTIONS: tuple[click.Option, ...] = (
     CONTEXT_OPTION,
     _global("--address", "addresses", "Node address as host:port, or a comma-separated list.", metavar="ADDRESS"),
@@ -58,6 +71,7 @@ GLOBAL_OPTIONS: tuple[click.Option, ...] = (
     ),
     _global("--wrap-ttl", "wrap_ttl_s", "Wrap the response in a token with this TTL, e.g. 5m.", metavar="DURATION"),
     _global("--mfa", "mfa", "MFA passcode, for paths whose policy requires MFA.", metavar="METHOD:CODE"),
+    *APPROVAL_OPTIONS,
     _global(
         "--header", "headers", "Header to add to each request. Can be repeated.", multiple=True, metavar="NAME=VALUE"
     ),

@@ -8,7 +8,7 @@ import click
 from click.shell_completion import CompletionItem
 
 from holdfast.client.cli.app import App
-from holdfast.client.cli.flags import CONTEXT_OPTION, GLOBAL_OPTIONS
+from holdfast.client.cli.flags import APPROVAL_OPTIONS, CONTEXT_OPTION, GLOBAL_OPTIONS
 from holdfast.client.cli.output.errors import (
     ReplacementOutput,
     RequestDenied,
@@ -50,7 +50,7 @@ class _Common(click.Command):
         own = super().get_params(ctx)
         taken = {name for option in own for name in option.opts}  # a command's own flag overrides a global one
         if (app := ctx.find_object(App)) is not None and app.vault_name:
-            taken.update(CONTEXT_OPTION.opts)
+            taken.update(name for option in (CONTEXT_OPTION, *APPROVAL_OPTIONS) for name in option.opts)
         common: list[click.Parameter] = [option for option in GLOBAL_OPTIONS if not taken.intersection(option.opts)]
         return [*own[:-1], *common, *own[-1:]] if own else common
 

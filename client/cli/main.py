@@ -1,4 +1,4 @@
-"""The entry points `holdfast` and `holdfast-vault`. Exit codes: 0 success, 1 local error, 2 remote error."""
+"""The entry points `holdfast` and `holdfast-vault`. `output/errors.py` has the exit codes."""
 
 import contextlib
 import gc
@@ -50,6 +50,7 @@ COMMANDS = {
     "print": f"{_HERE}.commands.print_token:print_",
     "proxy": f"{_HERE}.commands.agent:proxy",
     "read": f"{_HERE}.commands.logical:read",
+    "request": f"{_HERE}.commands.request:request",
     "run": f"{_HERE}.commands.run:run",
     "scan": f"{_HERE}.commands.scan:scan",
     "secrets": f"{_HERE}.commands.secrets:secrets",

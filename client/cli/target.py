@@ -34,7 +34,15 @@ CLI_RETRIES = 4
 
 
 _CLI_ONLY_SETTINGS = frozenset(
-    {"format", "non_interactive", "output_curl", "output_policy", "tls_skip_verify"}
+    {
+        "format",
+        "non_interactive",
+        "approval_reason",
+        "wait_for_approval",
+        "output_curl",
+        "output_policy",
+        "tls_skip_verify",
+    }
     | {"agent_address", "disable_redirects", "policy_override", "context"}
 )
 """Global flags that are not part of the client configuration."""

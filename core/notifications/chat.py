@@ -7,7 +7,7 @@ import msgspec
 
 from holdfast.core.notifications.messages import ADDED, REMINDER, AttentionItem, Format, Message
 from holdfast.core.notifications.records import Subscription
-from holdfast.core.watch.events import VALUE_CHANGED, Event
+from holdfast.core.watch.events import APPROVAL_REQUEST, VALUE_CHANGED, Event
 
 _LEADING_TYPES = ("kv-v2/metadata-delete", "kv-v2/destroy", "kv-v2/undelete", "kv-v2/delete")
 """The events that name a request better than the others of the same write, best first. A new version precedes them."""
@@ -75,6 +75,9 @@ def _describe_event(event: Event, namespace: str) -> str:
     name = _to_code((event.namespace + _find_short_path(event)).removeprefix(namespace))
     phrase = _PHRASES.get(event.type, "has changed")
     details = event.details
+    if event.type == APPROVAL_REQUEST:
+        path = _to_code((event.namespace + event.path).removeprefix(namespace))
+        return f"a request to {details['request_operation']} {path} waits for approval. See `holdfast request list`"
     if listed := next((text for key, text in details.items() if key.endswith("_versions")), ""):
         versions = msgspec.json.decode(listed, type=list[int])
         if len(versions) == 1:

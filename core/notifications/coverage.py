@@ -34,7 +34,7 @@ from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.subscriptions import decide_events
 from holdfast.core.reads.subscription_authorization import EventGuard
 from holdfast.core.request import Operation
-from holdfast.core.watch.events import Event, matches_type
+from holdfast.core.watch.events import APPROVAL_REQUEST, Event, matches_type
 from holdfast.core.watch.subscription import EVENTS_MOUNT
 from holdfast.storage.transaction import Transaction
 
@@ -91,6 +91,8 @@ class Coverage:
         """Return a text for each filter of which the owner would get nothing."""
         subscription = self.subscription
         access = self.access
+        if selects_type(subscription, APPROVAL_REQUEST) and not self._list_types():
+            return self._check_approval_requests()
         if self._list_types() and not (access.event_types and (access.granting_patterns or subscription.paths)):
             return [SEES_NO_SECRET]
         warnings: list[str] = []
@@ -131,6 +133,8 @@ class Coverage:
         network_paths = {f"{path.removesuffix('*')}*" for path, _ in access.network_rules ^ earlier.network_rules}
         if not (patterns or network_paths):
             return False
+        if APPROVAL_REQUEST in access.event_types:  # a request can target any path
+            return True
         try:
             await self._load_mounts([*access.reaching_patterns, *earlier.reaching_patterns])
             for located in self._mounts:
@@ -142,6 +146,15 @@ class Coverage:
         except _TooLarge:
             return True
         return False
+
+    def _check_approval_requests(self) -> list[str]:
+        """A request can target any path, so there are no examples to try."""
+        if APPROVAL_REQUEST in self.access.event_types and any(
+            matches_glob(APPROVAL_REQUEST, glob) for rule in self.access.rules for glob in rule.granted_types
+        ):
+            return []
+        route = f"{EVENTS_MOUNT}subscribe/{APPROVAL_REQUEST}"
+        return [f"the owner gets no {APPROVAL_REQUEST}: grant it read on {route}, and on the requested paths {_GRANT}"]
 
     async def _has_example(self, located: LocatedMount, event_type: str, patterns: Sequence[str]) -> bool:
         for glob in self.subscription.paths or ("*",):
@@ -191,6 +204,8 @@ class Coverage:
     async def _check_type(self, glob: str) -> str:
         start = f'the owner gets nothing that the type filter "{glob}" selects'
         types = [one for one in EVENT_PATHS if matches_type(one, glob)]
+        if matches_type(APPROVAL_REQUEST, glob):
+            return "".join(self._check_approval_requests())
         if self.access.has_attention and any(matches_type(one, glob) for one in ITEM_TYPES):
             return ""
         if self.access.event_types.isdisjoint(types):

@@ -44,6 +44,7 @@ from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.internal.batch_reads import BatchHandler
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest
+from holdfast.core.policy.approval_secrets import check_unchanged
 from holdfast.core.policy.approvals import PendingRequest, requester_token
 from holdfast.core.policy.evaluation import NOT_GRANTED, Evaluator, Outcome, access_in_vault_mode, operation_spec
 from holdfast.core.policy.guard import check_authorization, enforce_conditions, without_handler
@@ -522,7 +523,7 @@ class Admission:
         """Admit an approved request as its original requester, against the current state.
 
         call: the request that unwraps it. Raises the same errors as `identify` and `route`, and FailedPrecondition if
-            the requester's token has expired or was revoked.
+            the requester's token has expired or was revoked, or if the request's secret has changed.
         """
         request = waiting.request(call.request)
         if waiting.node not in ("", call.request.forwarded_by or self.node_id):
@@ -532,6 +533,8 @@ class Admission:
         target = await self.locate(Call(request, call.deadline, trail, approval=waiting), txn)
         admitted = await self.route(target, await self.identify(target))
         await trail.decision()
+        is_reserved = call.wrapping_token is not None and bool(call.wrapping_token.entry.pending_use)
+        await check_unchanged(txn, waiting.secret, admitted.route, waiting.operation, is_reserved=is_reserved)
         call.route = admitted.route
         return admitted
 

@@ -3,12 +3,11 @@
 The request is stored under a wrapping token. Unwrapping runs it, against the state and the policies at that time.
 
 It runs as the original requester, in the transaction that unwraps it. The audit log shows both requests under one id.
-Rejected: storing the response (a write would precede its approval, and a secret would be stale); showing approvers the
-data (it may be the secret).
+Rejected: storing the response (a write would precede its approval, and a secret would be stale).
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
-from datetime import datetime, timedelta
+from collections.abc import Callable, Collection, Sequence
+from datetime import datetime
 from typing import Any, NamedTuple
 
 import msgspec
@@ -18,28 +17,21 @@ from holdfast.core import response_codec
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.external_groups import memberships_of
-from holdfast.core.identity_templates import Subject
 from holdfast.core.mounts import read_forms
-from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
-from holdfast.core.plugin.helpers.times import rfc3339
-from holdfast.core.plugin.names import PAGING, paced, read_page
+from holdfast.core.plugin import Operation, Response
+from holdfast.core.policy.approval_secrets import SecretState
 from holdfast.core.policy.conditions import Factor
 from holdfast.core.request import Request
-from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, by_accessor, tokens_prefix
-from holdfast.core.tokens.store import address_allowed, by_hash, effective_expiration, entry_at
+from holdfast.core.tokens import AuthenticatedToken, tokens_prefix
+from holdfast.core.tokens.store import address_allowed, effective_expiration, entry_at
 from holdfast.core.wrapping import store
-from holdfast.core.wrapping.store import Wrapped, wrapping_prefix
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.core.wrapping.store import Wrapped
+from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.decoding import decode_record
 from holdfast.storage.transaction import Transaction
-
-_ACCESSOR: Mapping[str, Field] = {
-    "accessor": Text("Accessor of the wrapping token that was returned for the pending request.", required=True)
-}
 
 
 class Approval(msgspec.Struct, frozen=True, kw_only=True):
@@ -48,6 +40,14 @@ class Approval(msgspec.Struct, frozen=True, kw_only=True):
     entity_id: str
     entity_name: str
     groups: frozenset[str]
+
+
+class Denial(msgspec.Struct, frozen=True, kw_only=True):
+    """One approver's refusal. The request stays until it expires, so that its requester can learn why."""
+
+    entity_id: str
+    entity_name: str
+    reason: str
 
 
 class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,11 +76,21 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
     approvals: tuple[Approval, ...] = ()
     node: str = ""
     ignore_unknown: bool = False
+    reason: str = ""
+    """The requester's own words."""
+    secret: SecretState | None = None
+    """The KV secret that the request would change, as it was when the request was made."""
+    denial: Denial | None = None
 
     @property
     def approved(self) -> bool:
         """Whether the request has enough approvals."""
-        return self.satisfies(self.factors, ())
+        return self.denial is None and self.satisfies(self.factors, ())
+
+    def check_not_denied(self) -> None:
+        """Raise FailedPrecondition if an approver has denied the request."""
+        if self.denial is not None:
+            raise FailedPrecondition("an approver has denied this request, so it cannot run")
 
     def satisfies(self, factors: Sequence[Factor], methods: Collection[str]) -> bool:
         """Return whether the request has the given approvals and has passed the given MFA methods."""
@@ -176,6 +186,7 @@ async def defer(
     scope: Scope,
     path: str,
     node: str,
+    secret: SecretState | None,
     waits_s: int,
     now: datetime,
     random_bytes: Callable[[int], bytes],
@@ -210,6 +221,7 @@ async def defer(
         factors=tuple(factors),
         methods=frozenset(methods),
         node=node,
+        secret=secret,
     )
     wrapped = Wrapped(
         answer=response_codec.encode(Response()),
@@ -219,137 +231,39 @@ async def defer(
         waiting=msgspec.msgpack.encode(waiting),
     )
     held = await store.store_under_new_token(txn, wrapped, scope=scope, now=now, random_bytes=random_bytes)
+    if not request.vault_api:
+        marks = {
+            "awaits_approval": True,
+            "namespace": scope.path.removeprefix(f"{request.namespace.strip('/')}/"),  # relative to the client's
+            "operation": request.operation.value,
+            "factors": describe_factors(waiting),
+        }
+        return Response(wrap_info={**(held.wrap_info or {}), **marks})
     if request.wrap_ttl_s:  # otherwise, neither the client nor the audit log could tell it from a wrapped response
         return Response(wrap_info={**(held.wrap_info or {}), "awaits_approval": True})
     return held
 
 
-def approval_mounts() -> Sequence[SystemMount]:
-    """Return the system mounts for approving control group requests."""
-    authorize = OperationSpec(_authorize, "Approve a pending request.", _ACCESSOR)
-    status = OperationSpec(
-        _read_status, "Read a pending request's requester, target and approvals.", _ACCESSOR, serialize=False
-    )
-    paths = [
-        PathSpec(name, {Operation.UPDATE: one}, one.help, tree=True)
-        for name, one in (("authorize", authorize), ("request", status))
-    ]
-    listing = OperationSpec(_list_pending, "List the pending requests that the caller made or may approve.", PAGING)
-    paths.append(PathSpec("pending", {Operation.LIST: listing}, "The requests that await approval.", tree=True))
+async def take_approved(txn: Transaction, token: AuthenticatedToken, waiting: PendingRequest) -> Response:
+    """Consume a request's wrapping token, and have the core run the request. Raises FailedPrecondition."""
+    waiting.check_not_denied()
+    if not waiting.approved:
+        raise FailedPrecondition(
+            "request needs further approval: give the accessor of the wrapping token to the approvers"
+            " (sys/control-group/authorize)"
+        )
+    await store.consume(txn, token)
+    return Response(resume=ApprovedRequest(waiting, token))
+
+
+def describe_factors(waiting: PendingRequest) -> list[dict[str, Any]]:
+    """Return who must approve a request, and how many have."""
     return [
-        SystemMount(
-            "sys/control-group/",
-            Paths(
-                "control-group",
-                "Control groups: requests that require approval by other users.",
-                paths,
-                sole_routes=("authorize", "pending", "request"),
-            ),
-            wrapping_prefix,
-        )
+        {
+            "name": one.name,
+            "groups": sorted(one.groups),
+            "required": one.approvals,
+            "approvals": waiting.count_approvals(one),
+        }
+        for one in waiting.factors
     ]
-
-
-async def _load_pending(
-    ctx: HandlerContext, tree: StorageView
-) -> tuple[Transaction, AuthenticatedToken, Wrapped, PendingRequest]:
-    assert isinstance(tree, Transaction)
-    token = await by_accessor(tree.view(tokens_prefix(ctx.scope)), ctx.data["accessor"], now=ctx.now)
-    authenticated = None if token is None else AuthenticatedToken(token.hash, token.entry, ctx.scope)
-    wrapped = None if authenticated is None else await store.find(tree, authenticated)
-    if authenticated is None or wrapped is None or not wrapped.waiting:
-        raise InvalidArgument(
-            "no pending request has this accessor: it has expired, was already run or is in another namespace",
-            field="accessor",
-        )
-    return tree, authenticated, wrapped, await load_pending_request(tree, wrapped)
-
-
-async def _authorize(ctx: HandlerContext, tree: StorageView) -> Response:
-    txn, token, wrapped, waiting = await _load_pending(ctx, tree)
-    subject = ctx.caller.facts
-    if not isinstance(subject, Subject):
-        raise PermissionDenied("permission denied: an approver's token must have an entity; log in with an auth method")
-    await _check_approver(txn, waiting, subject)
-    group_names = _group_names(subject)
-    if all(one.groups.isdisjoint(group_names) for one in waiting.factors):
-        raise PermissionDenied("permission denied: you are not in any of the groups that can approve this request")
-    others = tuple(one for one in waiting.approvals if one.entity_id != subject.id)
-    approval = Approval(entity_id=subject.id, entity_name=subject.name, groups=group_names)
-    waiting = msgspec.structs.replace(waiting, approvals=(*others, approval))
-    store.put(txn, token, msgspec.structs.replace(wrapped, waiting=msgspec.msgpack.encode(waiting)))
-    return Response(data={"approved": waiting.approved})
-
-
-def _group_names(subject: Subject) -> frozenset[str]:
-    return frozenset(name for group in subject.groups for name in (group.id, group.name))
-
-
-async def _check_approver(txn: Transaction, waiting: PendingRequest, subject: Subject) -> None:
-    """Raise PermissionDenied if the approver is the requester, or is from another namespace, whose groups may have the
-    same names.
-    """
-    scope = (await stored_namespaces(txn)).scope(waiting.namespace)
-    directory = None if scope is None else Directory(txn.view(identity_prefix(scope)))
-    if directory is None or await directory.entity(subject.id) is None:
-        raise PermissionDenied(
-            "permission denied: the approver must have logged in to the same namespace as the requester"
-        )
-    requester = await directory.moved(waiting.entity_id)
-    if requester is None or requester.id == subject.id:
-        raise PermissionDenied("permission denied: you cannot approve your own request")
-
-
-async def _read_status(ctx: HandlerContext, tree: StorageView) -> Response:
-    assert isinstance(tree, Transaction)
-    _, _, wrapped, waiting = await _load_pending(ctx, tree)
-    return Response(data=await _describe(tree, wrapped, waiting))
-
-
-async def _list_pending(ctx: HandlerContext, tree: StorageView) -> Response:
-    assert isinstance(tree, Transaction)
-    token_store, visible = tree.view(tokens_prefix(ctx.scope)), dict[str, Any]()
-    async for token_hash, wrapped in store.scan_pending(tree, ctx.scope):
-        token = await by_hash(token_store, token_hash, now=ctx.now)
-        if token is not None and _is_visible(ctx, waiting := await load_pending_request(tree, wrapped)):
-            visible[token.entry.accessor] = await _describe(tree, wrapped, waiting)
-    page = await read_page(paced(sorted(key for key in visible if key > ctx.data["after"])), ctx.data["limit"])
-    key_info = {accessor: visible[accessor] for accessor in page.keys}
-    return Response(data={"keys": page.keys, "key_info": key_info}, warnings=page.warnings)
-
-
-def _is_visible(ctx: HandlerContext, waiting: PendingRequest) -> bool:
-    """Return whether the caller is the requester, is in a group that approves the request, or has a root token."""
-    subject = ctx.caller.facts
-    if ROOT_POLICY in ctx.caller.policies:
-        return True
-    if not isinstance(subject, Subject) or ctx.caller.scope.path != waiting.namespace:
-        return False  # another namespace may have groups with the same names
-    group_names = _group_names(subject)
-    return subject.id == waiting.entity_id or any(not one.groups.isdisjoint(group_names) for one in waiting.factors)
-
-
-async def _describe(txn: Transaction, wrapped: Wrapped, waiting: PendingRequest) -> dict[str, Any]:
-    """Describe a pending request without its parameters, which may be secret."""
-    scope = (await stored_namespaces(txn)).scope(waiting.namespace)
-    requester = None if scope is None else await Directory(txn.view(identity_prefix(scope))).moved(waiting.entity_id)
-    removed = {"removed": True} if requester is not None and requester.removed else {}
-    return {
-        "approved": waiting.approved,
-        "request_path": wrapped.path,
-        "request_operation": waiting.operation.value,
-        "request_entity": {"id": waiting.entity_id, "name": waiting.entity_name, **removed},
-        "request_node": waiting.node,
-        "authorizations": [{"entity_id": one.entity_id, "entity_name": one.entity_name} for one in waiting.approvals],
-        "creation_time": rfc3339(wrapped.created),
-        "expire_time": rfc3339(wrapped.created + timedelta(seconds=wrapped.ttl_s)),
-        "factors": [
-            {
-                "name": one.name,
-                "groups": sorted(one.groups),
-                "required": one.approvals,
-                "approvals": waiting.count_approvals(one),
-            }
-            for one in waiting.factors
-        ],
-    }

@@ -120,6 +120,8 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("cluster-ca", _MEMBERSHIP),
         Extension("capacity", {"read": ["read /sys/in-flight-req", "list /auth/token/accessors"]}),
         Extension("config/vault-mode", unmatched="a change needs a root token; a read only returns the setting"),
+        Extension("control-group/deny", unmatched="only a request's approvers may deny it"),
+        Extension("control-group/own", unmatched="it serves only the caller's own requests"),
         Extension("control-group/pending", unmatched="it lists only the caller's own requests and approvals"),
         Extension("destinations", {"read": ["read /sys/mounts", "read /sys/auth"]}),
         Extension("diagnostics", {"read": ["read /sys/mounts", "read /sys/auth", _READ_POLICIES]}),

@@ -17,6 +17,7 @@ from holdfast.core.identity.mfa.settings import EffectiveMfaSettings, Method
 from holdfast.core.pipeline.call import Admitted, Call
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.policy.acl import Decision
+from holdfast.core.policy.approval_secrets import find_secret_state
 from holdfast.core.policy.approvals import PendingRequest, defer
 from holdfast.core.policy.conditions import Conditions, Factor
 from holdfast.core.tokens import AuthenticatedToken
@@ -114,6 +115,7 @@ async def enforce_conditions(
             scope=ctx.scope,
             path=admitted.target.namespace_path.path,
             node="" if action is None or action.on_leader else node_id,
+            secret=await find_secret_state(txn, admitted.route, request.operation),
             waits_s=waits_s,
             now=ctx.now,
             random_bytes=random_bytes,

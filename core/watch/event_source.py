@@ -13,7 +13,9 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.scope import MOUNT_DATA, NAMESPACE_DATA, ROOT, Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, decode_if_present, find_mount_table
 from holdfast.core.namespaces.table import TABLE_NAME, TABLE_PATH, Namespaces, stored_namespaces
-from holdfast.core.watch.events import Describer, Event
+from holdfast.core.watch.approval_events import describe_request
+from holdfast.core.watch.events import APPROVAL_REQUEST, Describer, Event
+from holdfast.core.wrapping.store import WRAPPING_FOLDER
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import checked
 from holdfast.storage.keyring import UnknownTerm
@@ -63,7 +65,7 @@ class EventSource:
     @property
     def event_types(self) -> Sequence[str]:
         """The types of all events."""
-        return [event_type for describer in self.describers for event_type in describer.event_types]
+        return list_event_types(self.describers)
 
     @cached_property
     def _folders(self) -> frozenset[str]:
@@ -85,6 +87,10 @@ class EventSource:
             txn = self.transaction()
             work = self._read_record(txn, transition, namespace_uuid, mount_uuid, "/".join((first, *names)))
             return await checked(txn, work, self.runtime.on_inconsistent)
+        if _is_wrapping(transition.key, folder) and transition.before is None:
+            txn = self.transaction()
+            work = self._read_wrapped(txn, transition, namespace_uuid)
+            return await checked(txn, work, self.runtime.on_inconsistent)
         if folder == "core" and len(list(islice(names, 2))) == 1:
             txn = self.transaction()
             return await checked(txn, self._read_table(txn, transition, namespace_uuid), self.runtime.on_inconsistent)
@@ -99,7 +105,14 @@ class EventSource:
             folder = next(islice(names, 1, None), "")
         if folder == MOUNT_DATA:
             return next(islice(names, 1, None), "") in self._folders
-        return folder == "core" and next(names, "") in (MOUNTS_NAME, TABLE_NAME)
+        return _is_wrapping(key, folder) or (folder == "core" and next(names, "") in (MOUNTS_NAME, TABLE_NAME))
+
+    async def _read_wrapped(self, txn: Transaction, transition: Transition, namespace_uuid: str) -> Sequence[Event]:
+        scope = await _find_scope(txn, namespace_uuid)
+        _, record = await self._decrypt(transition)
+        if scope is None or record is None:
+            return ()
+        return await describe_request(txn, scope, record, _derive_id(transition, 0), self.runtime.now())
 
     async def _read_record(
         self, txn: Transaction, transition: Transition, namespace_uuid: str, mount_uuid: str, record: str
@@ -167,6 +180,16 @@ class EventSource:
             except UnknownTerm:
                 if not await barrier.refresh():
                     raise
+
+
+def list_event_types(describers: Sequence[Describer]) -> tuple[str, ...]:
+    """Return the types of all events."""
+    return *(event_type for describer in describers for event_type in describer.event_types), APPROVAL_REQUEST
+
+
+def _is_wrapping(key: bytes, folder: str) -> bool:
+    """Return whether a record holds a wrapped response or a pending request."""
+    return folder == WRAPPING_FOLDER and key.startswith(KeyClass.LOCAL.value)
 
 
 def _open_names(barrier: Barrier, key: bytes) -> Iterator[str]:

@@ -10,6 +10,9 @@ from holdfast.storage.redacted import Redacted
 VALUE_CHANGED = "value_changed"
 """The detail that says whether a read now returns another version: "true" or "false"."""
 
+APPROVAL_REQUEST = "approval/request"
+"""The one type that no engine describes: a request to any path waits for approval."""
+
 _DEFAULT_FAMILIES = ("kv-v1", "kv-v2", "attention")
 """Never extend this: a subscriber to `*` may act on every message, and so must not get a type that it does not know."""
 

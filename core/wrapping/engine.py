@@ -6,7 +6,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.helpers.times import rfc3339
-from holdfast.core.policy.approvals import ApprovedRequest, load_pending_request
+from holdfast.core.policy.approvals import load_pending_request, take_approved
 from holdfast.core.tokens import AuthenticatedToken, by_accessor, by_token, tokens_prefix
 from holdfast.core.wrapping import store
 from holdfast.core.wrapping.store import Wrapped, wrapping_prefix
@@ -75,13 +75,10 @@ async def _wrap(ctx: HandlerContext, tree: StorageView) -> Response:  # noqa: AR
 
 async def _unwrap(ctx: HandlerContext, tree: StorageView) -> Response:
     txn, token, wrapped = await _load_wrapped(ctx, tree)
-    if wrapped.waiting and not (waiting := await load_pending_request(txn, wrapped)).approved:
-        raise FailedPrecondition(
-            "request needs further approval: give the accessor of the wrapping token to the approvers"
-            " (sys/control-group/authorize)"
-        )
+    if wrapped.waiting:
+        return await take_approved(txn, token, await load_pending_request(txn, wrapped))
     await store.consume(txn, token)
-    return Response(resume=ApprovedRequest(waiting, token)) if wrapped.waiting else await store.decode_response(wrapped)
+    return await store.decode_response(wrapped)
 
 
 async def _rewrap(ctx: HandlerContext, tree: StorageView) -> Response:

@@ -31,6 +31,8 @@ from holdfast.storage.bad_records import undecodable
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
+WRAPPING_FOLDER = "wrapping"
+
 WRAP_TTL_S_MAX = 768 * 3600
 """The maximum wrapping TTL in seconds: 32 days."""
 
@@ -56,7 +58,7 @@ class Wrapped(msgspec.Struct, frozen=True, kw_only=True):
 
 def wrapping_prefix(scope: Scope) -> str:
     """Return the storage prefix of a namespace's wrapped responses."""
-    return scope.local("wrapping")
+    return scope.local(WRAPPING_FOLDER)
 
 
 async def wrap(

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from holdfast.core.watch.event_source import list_event_types
 from holdfast.core.watch.events import Describer
 from holdfast.core.watch.rotation_events import RotationEvents
 from holdfast.engines.aws import records as aws
@@ -18,4 +19,4 @@ DESCRIBERS: Sequence[Describer] = (
     RenewalEvents(),
 )
 
-EVENT_TYPES = tuple(event_type for describer in DESCRIBERS for event_type in describer.event_types)
+EVENT_TYPES = list_event_types(DESCRIBERS)

@@ -50,7 +50,7 @@ RESTART_S_MIN, RESTART_S_MAX = 0.1, 30.0
 STABLE_S = 30.0
 """A worker that ran for this long is replaced without backoff."""
 
-_SEALING_PATHS = ("sys/seal", "sys/wrapping/unwrap")
+_SEALING_PATHS = ("sys/seal", "sys/wrapping/unwrap", "sys/control-group/own/complete")
 """The requests that can seal a node: directly, or after an approval."""
 
 _origin: ContextVar[WorkerProcess | None] = ContextVar("origin", default=None)

@@ -54,14 +54,14 @@ MUTANTS = (
     Mutant(
         "factors_own_request_is_approved",
         "nobody else has to approve",
-        Edit("core/policy/approvals.py", "_authorize", "await _check_approver(txn, waiting, subject)", ""),
+        Edit("core/policy/approval_routes.py", "_authorize", "await _check_approver(txn, waiting, subject)", ""),
         _condition("control_group_holds_response_until_enough_approvals"),
     ),
     Mutant(
         "factors_one_person_approves_twice",
         "two approvals are one person's",
         Edit(
-            "core/policy/approvals.py",
+            "core/policy/approval_routes.py",
             "_authorize",
             "(one for one in waiting.approvals if one.entity_id != subject.id)",
             "(one for one in waiting.approvals)",

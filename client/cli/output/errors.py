@@ -7,12 +7,14 @@ from typing import Protocol
 import click
 
 from holdfast.client.cli.output.formats import Format, plain, to_json
-from holdfast.client.local_errors import LocalError
+from holdfast.client.local_errors import ApprovalRequired, LocalError
 from holdfast.proto import errors
 from holdfast.proto.errors import DENIED_BY_POLICIES, LOGIN_METHOD, HoldfastError
 
 EXIT_LOCAL = 1
 EXIT_REMOTE = 2
+EXIT_HELD = 6
+"""The request waits for approval. Some commands have their own meanings for 3 to 5."""
 
 LOG_IN_STEP = "run `holdfast login`, or set HOLDFAST_TOKEN to a valid token"
 
@@ -88,7 +90,9 @@ def is_denied_by_policies(error: HoldfastError) -> bool:
 
 
 def exit_code(error: HoldfastError) -> int:
-    """Return 1 for a local error, and 2 for an error from a node or the network."""
+    """Return 1 for a local error, 2 for an error from a node or the network, and 6 for a held request."""
+    if isinstance(error, ApprovalRequired):
+        return EXIT_HELD
     return EXIT_LOCAL if isinstance(error, LocalError) else EXIT_REMOTE
 
 
@@ -96,6 +100,11 @@ def next_step(error: HoldfastError) -> str:
     """Return the suggested next step, or an empty string if the message already includes one."""
     if isinstance(error, errors.Inconsistent):  # the message suggests `diagnose`, which may need the same record
         return "if every request fails, run `holdfast operator inconsistency list` with -dr-operation-token"
+    if isinstance(error, ApprovalRequired) and "id" in error.details:
+        return (
+            f"ask an approver to run `holdfast request approve {error.id}`, then run `holdfast request complete"
+            f" {error.id}`. With -wait-for-approval, a command waits and then continues"
+        )
     if LOGIN_METHOD in error.details:
         return ""
     if isinstance(error, RequestDenied) and error.can_print_policy:
@@ -132,7 +141,10 @@ def format_for_stderr(error: HoldfastError, chosen: Format) -> str:
         if phrase := _vault_phrase(error):
             facts["vault_phrase"] = phrase
         return to_json({"error": facts})
-    lines = [f"Error: {plain(error.message)}"]
+    is_held = isinstance(error, ApprovalRequired)
+    lines = [f"{'Approval required' if is_held else 'Error'}: {plain(error.message)}"]
+    if is_held and (request := error.details.get("request")):
+        lines.append(f"Request: {plain(request)}")
     if phrase := _vault_phrase(error):
         lines.append(plain(phrase))
     if isinstance(error, RequestDenied) and error.access:
@@ -140,7 +152,7 @@ def format_for_stderr(error: HoldfastError, chosen: Format) -> str:
     if nodes := describe_tried_nodes(error):
         lines.append(f"Tried: {plain(nodes)}.")
     if step := next_step(error):
-        lines.append(f"Next: {step}.")
+        lines.append(f"Next: {plain(step)}.")
     return "\n".join(lines)
 
 

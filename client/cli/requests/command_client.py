@@ -1,21 +1,25 @@
-"""The CLI's clients: they name denied requests, print requests instead of sending them, and wrap responses."""
+"""The CLI's clients: they name denied requests, wait for approval, print requests, and wrap responses."""
 
 import enum
+import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, cast
 
+from holdfast.client.approvals import Approvals
 from holdfast.client.calls import logical
 from holdfast.client.calls.call import Call
+from holdfast.client.calls.kv_by_path import result_of
 from holdfast.client.cli.output.errors import RequestDenied, is_denied_by_policies
 from holdfast.client.cli.output.responses import RequestShown, ResponseWrapped
 from holdfast.client.cli.requests.api_requests import ApiRequest
 from holdfast.client.cli.requests.translation import call_of, request_of
 from holdfast.client.config import ClientConfig
-from holdfast.client.local_errors import LocalError
+from holdfast.client.held_calls import HeldCalls, run
+from holdfast.client.local_errors import ApprovalRequired, LocalError
 from holdfast.client.results import LogicalResponse
 from holdfast.client.sync import Client
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied
 
 
 class Output(enum.Enum):
@@ -27,6 +31,43 @@ class Output(enum.Enum):
 
 class QuietClient(Client):
     """Sends every request, and raises RequestDenied for one that the token's policies do not allow."""
+
+    approval_reason = ""
+    """What to tell the approvers of a request that is held."""
+    announce_wait: Callable[[ApprovalRequired], None] | None = None
+    """If it is set, a held call reports here, waits for approval, and then returns as if it had not been held."""
+
+    def __init__(self, config: ClientConfig) -> None:
+        super().__init__(config)
+        self._held = HeldCalls(remembers=not config.wrap_ttl_s)
+        self.approvals = Approvals(self._execute, self._sleep)
+
+    def _execute[T](self, call: Call[T]) -> T:
+        try:
+            return self._execute_or_file(call)
+        except ApprovalRequired as held:
+            if self.approval_reason and held.is_new:
+                self._explain(held)
+            if self.announce_wait is None:
+                raise
+            self.announce_wait(held)
+            request_id = held.id
+        return result_of(call, self.approvals.complete(request_id, wait_s=math.inf))
+
+    def _execute_or_file[T](self, call: Call[T]) -> T:
+        try:
+            return run(self._held.send(call, self.token), super()._execute, self._sleep)
+        except FailedPrecondition as error:
+            if error.details.get("ask") != "by path" or "KvService" in call.method:
+                raise
+        return cast("T", super()._execute(call_of(request_of(call))))
+
+    def _explain(self, held: ApprovalRequired) -> None:
+        try:
+            self.approvals.explain(held.id, self.approval_reason)
+        except InvalidArgument:
+            self.approvals.withdraw(held.id)
+            raise
 
     @contextmanager
     def _intercept(self, call: Call[Any]) -> Iterator[None]:
@@ -82,12 +123,7 @@ class CommandClient(QuietClient):
             # Only LogicalService responses can be wrapped. An empty response has nothing to wrap.
             self._execute(call_of(request_of(call)))
             return cast("T", None)
-        try:
-            response: Any = super()._execute(call)
-        except FailedPrecondition as error:
-            if error.details.get("ask") != "by path":
-                raise
-            response = super()._execute(call_of(request_of(call)))  # the request needs approval
+        response: Any = super()._execute(call)
         if isinstance(response, LogicalResponse):
             if not request_of(call).path.startswith("sys/internal/"):  # the CLI's own lookups
                 for warning in response.warnings:

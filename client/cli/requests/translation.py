@@ -2,13 +2,11 @@
 response wrapping. Does no I/O.
 """
 
-from collections.abc import Callable
 from typing import Any
 
 from holdfast.client.calls import logical
 from holdfast.client.calls.call import Call
-from holdfast.client.cli.kv import requests as kv_requests
-from holdfast.client.cli.kv.requests import SecretLocation
+from holdfast.client.calls.kv_by_path import by_path
 from holdfast.client.cli.requests.api_requests import ApiRequest
 from holdfast.client.local_errors import LocalError
 from holdfast.client.logical_response import LogicalResponse
@@ -16,7 +14,6 @@ from holdfast.common import json_codec
 from holdfast.proto.v1 import logical_pb2
 
 _SNAPSHOT = "sys/storage/raft/snapshot"
-_NOT_OPTIONS = ("mount", "path", "data", "page_size", "page_token")
 _OPERATIONS = {
     logical_pb2.OPERATION_READ: "read",
     logical_pb2.OPERATION_LIST: "list",
@@ -47,8 +44,8 @@ def request_of(call: Call[Any]) -> ApiRequest:
     sent: Any = call.request
     if kind == "LogicalService":
         return ApiRequest(_OPERATIONS[sent.operation], sent.path, json_codec.loads(sent.data) if sent.data else {})
-    if kind == "KvService" and method in _KV:
-        return _KV[method](SecretLocation(sent.mount, sent.path), sent)
+    if (generic := by_path(call)) is not None:
+        return request_of(generic)
     if method == "RestoreSnapshot":
         is_forced = sent.options.force or sent.drill_options.force
         return ApiRequest("write", f"{_SNAPSHOT}-force" if is_forced else _SNAPSHOT, is_upload=True)
@@ -59,33 +56,6 @@ def request_of(call: Call[Any]) -> ApiRequest:
         )
     raise LocalError("this command has no equivalent request in Vault's HTTP API.", field="-output-curl-string")
 
-
-def _options(sent: Any) -> dict[str, Any]:
-    """Return the options that a KvService request sets. The HTTP API has the same names for them."""
-    return {field.name: value for field, value in sent.ListFields() if field.name not in _NOT_OPTIONS}
-
-
-def _metadata_settings(sent: Any) -> dict[str, Any]:
-    settings = {name: getattr(sent, name) for name in ("max_versions", "cas_required") if sent.HasField(name)}
-    if sent.HasField("delete_version_after"):
-        settings["delete_version_after"] = f"{sent.delete_version_after.ToSeconds()}s"
-    if sent.set_custom_metadata:
-        settings["custom_metadata"] = dict(sent.custom_metadata)
-    return settings
-
-
-_KV: dict[str, Callable[[SecretLocation, Any], ApiRequest]] = {
-    "Put": lambda location, sent: kv_requests.put(location, json_codec.loads(sent.data), _options(sent) or None),
-    "Patch": lambda location, sent: kv_requests.patch(location, json_codec.loads(sent.data), _options(sent) or None),
-    "Get": lambda location, sent: kv_requests.get(location, sent.version),
-    "List": lambda location, sent: kv_requests.list_keys(location, _options(sent)),
-    "Delete": lambda location, sent: kv_requests.delete(location, sent.versions),
-    "Undelete": lambda location, sent: kv_requests.undelete(location, sent.versions),
-    "Destroy": lambda location, sent: kv_requests.destroy(location, sent.versions),
-    "ReadMetadata": lambda location, _sent: kv_requests.get_metadata(location),
-    "WriteMetadata": lambda location, sent: kv_requests.put_metadata(location, _metadata_settings(sent)),
-    "DeleteMetadata": lambda location, _sent: kv_requests.delete_metadata(location),
-}
 
 _SHARE = {"key": "", "nonce": "nonce"}
 

@@ -255,7 +255,7 @@ def test_control_group_approval_with_vault_cli(running: Running, holdfast: Holdf
     assert "true" in vault("bob", "write", "sys/control-group/authorize", f"accessor={waiting['accessor']}")
     assert "hunter-2" in vault("eve", "unwrap", waiting["token"])
     eve = Holdfast(running, HOLDFAST_TOKEN=tokens["eve"]["client_token"])
-    assert "wrapping_token" in eve("kv get secret/prod/db")
+    assert eve.run("kv get secret/prod/db").code == 6
 
 
 def test_node_operation_runs_after_approval(running: Running, holdfast: Holdfast) -> None:
@@ -271,8 +271,8 @@ def test_node_operation_runs_after_approval(running: Running, holdfast: Holdfast
     holdfast(f"write identity/group name=crew member_entity_ids={people['bob']['entity_id']}")
     own = {"HOLDFAST_ADDR": running.cluster.addresses[1]}
     eve, bob = (Holdfast(running, HOLDFAST_TOKEN=people[name]["client_token"], **own) for name in ("eve", "bob"))
-    waiting = eve.json("read sys/loggers")["wrap_info"]
-    asked = bob.json(f"write sys/control-group/request accessor={waiting['accessor']}")["data"]
-    assert asked["request_node"] == running.cluster.nodes[1].node_id
-    bob(f"write sys/control-group/authorize accessor={waiting['accessor']}")
-    assert eve.json(f"unwrap {waiting['token']}")["data"]
+    eve("read sys/loggers", code=6)
+    [held] = eve.json("request list")["data"]
+    assert held["request_node"] == running.cluster.nodes[1].node_id
+    bob(f"request approve {held['id']}")
+    assert eve.json(f"request complete {held['id']}")["data"]

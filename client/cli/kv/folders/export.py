@@ -19,7 +19,7 @@ from holdfast.client.cli.kv.folders.report import Report, Result, Status, attemp
 from holdfast.client.cli.kv.output_file import create_output
 from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination
 from holdfast.client.cli.output.formats import Format, plain
-from holdfast.client.local_errors import LocalError
+from holdfast.client.local_errors import ApprovalRequired, LocalError
 from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
 
 _WRAPPER_KEYS = ("value", "value_base64")
@@ -72,7 +72,8 @@ def _save(report: Report, texts: Iterator[str], file: str, *, force: bool) -> No
         if replaces and (failures := report.having(Status.FAILED)):
             report.app.print_target()
             click.echo("\n".join(failure.format() for failure in failures), err=True)
-            raise FailedPrecondition(
+            error = ApprovalRequired if all(failure.is_held for failure in failures) else FailedPrecondition
+            raise error(
                 f"the export is incomplete, so {file} was not replaced. Correct the causes, or choose another file."
             )
         if replaces and not report.having(Status.DONE):

@@ -7,18 +7,15 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from holdfast.client.calls.call import Call
 from holdfast.client.cli.app import App
 from holdfast.client.cli.input.paths import PathUse, check_paths
 from holdfast.client.cli.kv.folders.report import Result, attempting
 from holdfast.client.cli.kv.paths import locate, short_path_hint
 from holdfast.client.cli.kv.requests import SecretLocation
 from holdfast.client.cli.output.progress import ProgressLine
-from holdfast.client.cli.requests.command_client import QuietClient
 from holdfast.client.local_errors import LocalError
-from holdfast.client.results import LogicalResponse
 from holdfast.common.kv_paths import is_missing_route
-from holdfast.proto.errors import NotFound, PermissionDenied
+from holdfast.proto.errors import NotFound
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -28,16 +25,6 @@ BATCH_SIZE = 8
 """How many secrets are processed at once, and so how many values are in memory."""
 
 _PAGE_SIZE = 1000
-
-
-class _FolderClient(QuietClient):
-    """Raises PermissionDenied for a request that a control group holds, whose response would look like an empty one."""
-
-    def _execute[T](self, call: Call[T]) -> T:
-        response = super()._execute(call)
-        if isinstance(response, LogicalResponse) and response.wrap_info is not None:
-            raise PermissionDenied("this request requires approval: use a command for a single secret or folder")
-        return response
 
 
 @dataclass(frozen=True)
@@ -131,7 +118,9 @@ class Folder:
 def open_folder(app: App, mount: str, path: str, use: PathUse = PathUse.RECURSIVE) -> Iterator[Folder]:
     """Connect to a folder. Raises LocalError if it is not in a KV mount."""
     check_paths(app, use, path, mount=mount)
-    with app.quiet_client(_FolderClient) as client:
+    if app.settings.get("wait_for_approval"):
+        raise LocalError("this command sends many requests, so it does not support -wait-for-approval.")
+    with app.quiet_client() as client:
         location = locate(app, client, mount, path, whole_mount=True)
         if not location.versioned:
             described = client.logical.read(f"sys/internal/ui/mounts/{location.mount}").data or {}

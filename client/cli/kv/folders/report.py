@@ -15,6 +15,7 @@ from holdfast.client.cli.kv.pages import count_secrets
 from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination
 from holdfast.client.cli.output.errors import Declined, RequestDenied
 from holdfast.client.cli.output.formats import Format, plain
+from holdfast.client.local_errors import ApprovalRequired
 from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 CHANGED = "it changed after the preview, and was left as it is"
@@ -41,6 +42,11 @@ class Result:
     """Further fields of the JSON output."""
     error: str = ""
 
+    @property
+    def is_held(self) -> bool:
+        """Whether it failed only because its request waits for approval."""
+        return "request_id" in self.facts
+
     def fail(self, error: str) -> None:
         """Record why the secret cannot be processed."""
         self.status = Status.FAILED
@@ -48,7 +54,9 @@ class Result:
 
     def format(self) -> str:
         """Return the line for the table format."""
-        text = f"FAILED: {self.error}" if self.error else f"{self.action} {self.description}".rstrip()
+        text = f"{self.action} {self.description}".rstrip()
+        if self.error:
+            text = f"{'HELD' if self.is_held else 'FAILED'}: {self.error}"
         return plain(f"{self.path}  {text}")
 
 
@@ -59,6 +67,9 @@ def attempting(result: Result) -> Iterator[Result]:
         yield result
     except RequestDenied as denial:
         result.fail(f"permission denied: {denial.access}")
+    except ApprovalRequired as held:
+        result.fail(held.message)
+        result.facts["request_id"] = held.id
     except Conflict:
         result.fail(CHANGED)
     except (PermissionDenied, FailedPrecondition, InvalidArgument, NotFound) as error:
@@ -134,15 +145,22 @@ class Report:
         lines = [result.format() for result in (failures if self.is_plan_shown else changes + failures)]
         counts = {
             self.skipped: len(self.having(Status.SKIPPED)),
-            "failed": len(failures),
+            "failed": sum(not result.is_held for result in failures),
+            "held for approval": sum(result.is_held for result in failures),
             "unfinished: run the command again": 0 if preview else len(self.having(Status.PLANNED)),
         }
         summary = f"{f'Would {self.verb}' if preview else self.past} {count_secrets(len(changes))}"
         return "\n".join([*lines, "; ".join([summary, *(f"{n} {text}" for text, n in counts.items() if n)]) + "."])
 
     def require_complete(self) -> None:
-        """Raise FailedPrecondition, for exit code 2, if a secret or a subfolder failed."""
-        if failures := self.having(Status.FAILED):
+        """Raise FailedPrecondition, for exit code 2, if a secret or a subfolder failed, or else ApprovalRequired."""
+        failures = self.having(Status.FAILED)
+        if failures and all(result.is_held for result in failures):
+            raise ApprovalRequired(
+                f"the result is incomplete: {len(failures)} of {len(self.results)} paths wait for approval. See"
+                " `holdfast request list`."
+            )
+        if failures:
             raise FailedPrecondition(
                 f"the result is incomplete: {len(failures)} of {len(self.results)} paths failed. Correct the causes,"
                 " and run the command again."

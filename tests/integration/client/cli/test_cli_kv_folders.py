@@ -192,7 +192,7 @@ def test_incomplete_export_names_denials_and_replaces_no_file(kv: Mount) -> None
     assert sorted(path.name for path in Path.cwd().iterdir()) == ["in.json", "out.json"]
 
 
-def test_request_that_needs_approval_is_a_failure(kv1: Mount) -> None:
+def test_request_that_needs_approval_is_reported_as_held(kv1: Mount) -> None:
     group = 'control_group = { factor "f" { identity { group_names = ["approvers"]\n approvals = 1 } } }'
     held = (("app/top", '["read", "delete"]'), ("app/shop/*", '["list"]'))
     rules = "".join(f'path "{kv1.name}/{path}" {{ capabilities = {allowed}\n {group} }}\n' for path, allowed in held)
@@ -203,9 +203,9 @@ def test_request_that_needs_approval_is_a_failure(kv1: Mount) -> None:
     secret_id = kv1.client.logical.write(f"{role}/secret-id").data["secret_id"]
     login = kv1.client.logical.write(f"auth/{kv1.name}/login", {"role_id": "r", "secret_id": secret_id})
     for line in ("export M/app out.json", "delete -recursive -permanent M/app"):
-        output = kv1(line, 2, HOLDFAST_TOKEN=login.auth["client_token"])
-        assert "M/app/top  FAILED: this request requires approval" in output
-        assert "M/app/shop/  FAILED: this request requires approval" in output
+        output = kv1(line, 6, HOLDFAST_TOKEN=login.auth["client_token"])
+        assert "M/app/top  HELD: request " in output
+        assert "M/app/shop/  HELD: request " in output
     assert json.loads(Path("out.json").read_text()) == {"shop": SECRETS["shop"]}
 
 

@@ -311,3 +311,32 @@ async def test_next_leader_sends_a_waiting_reminder_once(inbox: Inbox, leader: S
     inbox.failing.clear()
     assert await inbox.take(SURVEY_S) == [mock.ANY]
     assert len({attempt.headers["webhook-id"] for attempt in inbox.attempts}) == 1
+
+
+@notified()
+async def test_waiting_request_is_announced_once_to_those_who_name_its_type(inbox: Inbox, site: Site) -> None:
+    group = 'control_group = { factor "ops" { identity { group_names = ["ops"] approvals = 1 } } }'
+    await site.write("sys/policies/acl/ask", policy=f'path "secret/*" {{ capabilities = ["create"] {group} }}')
+    await site.write("sys/auth/approle", type="approle")
+    await site.write("auth/approle/role/ada", role_id="ada", token_policies="ask")
+    login = {"role_id": "ada", "secret_id": (await site.write("auth/approle/role/ada/secret-id"))["secret_id"]}
+    token = (await site.cluster.request("update", "auth/approle/login", login)).auth["client_token"]
+    await subscribe(
+        await create_user(site, "owner", MANAGE + STREAM + grant("secret/data/prod/*")), types=["approval/*"]
+    )
+    await subscribe(site, "chat", types=["approval/request"], paths=["secret/prod/*"], format="slack")
+    await subscribe(site, "changes", types=["*"])
+
+    await site.cluster.request("update", "sys/wrapping/wrap", {"a": "1"}, token=site.token, wrap_ttl_s=60)
+    for name in ("other", "prod/db"):
+        held = await site.cluster.request("update", f"secret/data/{name}", {"data": {"a": "1"}}, token=token)
+    explanation = {"accessor": held.wrap_info["accessor"], "reason": "why"}
+    await site.cluster.request("update", "sys/control-group/own/reason", explanation, token=token)
+
+    found = await take(inbox)
+    assert pick(found.pop("app"), "type", "path", "request_operation") == [
+        "approval/request secret/data/prod/db update"
+    ]
+    assert found == {
+        "chat": ["a request to update `secret/data/prod/db` waits for approval. See `holdfast request list`."]
+    }

@@ -106,8 +106,9 @@ async def test_pending_requests_are_listed_for_the_requester_the_approvers_and_r
     assert listed[accessor]["request_path"] == "secret/data/db"
     assert listed[accessor]["factors"] == [{"name": "ops", "groups": ["ops"], "required": 2, "approvals": 1}]
     assert "hunter2" not in str(listed)
-    assert await pending("ada") == listed
-    assert (await them.node.ask("list", "sys/control-group/pending"))["key_info"] == listed
+    assert await pending("ada") == {accessor: listed[accessor] | {"actions": ["withdraw"]}}
+    as_root = await them.node.ask("list", "sys/control-group/pending")
+    assert as_root["key_info"] == {accessor: listed[accessor] | {"actions": []}}
     assert await pending("dan") == {}
     with pytest.raises(PermissionDenied):
         await pending("cid")
