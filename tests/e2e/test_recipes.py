@@ -480,6 +480,17 @@ def test_application_gets_variables_and_restarts_on_a_change(recipe: Recipe, roo
         assert application.result() == "two words\nchanged\n"
 
 
+@page("environments")
+@pytest.mark.exhaustive
+def test_environments_are_layered_compared_promoted_and_checked(recipe: Recipe) -> None:
+    write_program(recipe.shell.home / "app", 'echo "$LOG_LEVEL,$DB_HOST"')
+    (recipe.shell.home / ".env.example").write_text("DB_HOST=\nNEW_CHECKOUT=off\n")
+    assert recipe.run("holdfast run").endswith("info,prod-db\n")
+    assert "~ DB_HOST\n- NEW_CHECKOUT\n" in recipe.run("kv diff", exit_code=1)
+    assert "prod lacks NEW_CHECKOUT" in recipe.run("kv check", exit_code=1)
+    assert "prod has every variable" in recipe.run("kv promote", "kv check")
+
+
 @page("who-read-a-secret")
 @pytest.mark.exhaustive
 def test_audit_search_names_only_the_reader(recipe: Recipe, root: Client, running: Running) -> None:

@@ -126,9 +126,10 @@ def test_policy_is_attached_edited_and_tried(shell: PageShell, root: Client) -> 
 @pytest.mark.exhaustive
 def test_kv_keys_values_and_metadata_are_stored_as_described(shell: PageShell, root: Client) -> None:
     root.kv.put("shop/db", {"username": "admin", "password": "first"})
-    output = shell.run(read_blocks("secrets-engines/kv.md", {"\ndiff ": "\n! diff ", "host=db-1": "host=-"}), stdin=KEY)
+    replacements = {"holdfast kv diff": "! holdfast kv diff", "host=db-1": "host=-"}
+    output = shell.run(read_blocks("secrets-engines/kv.md", replacements), stdin=KEY)
     assert "-----END EXAMPLE KEY-----\n\nexists\n" in output
-    assert "< username: admin\n" in output.replace('"', "")
+    assert "\n- username\n" in output
     assert root.kv.get("shop/db").data == {"password": "first", "server": KEY}
     assert root.kv.get("shop/config").data == {"db": {"port": 5432}, "hosts": ["a", "b"], "region": "eu"}
     with pytest.raises(errors.HoldfastError, match="cas"):

@@ -5,6 +5,7 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from random import Random
 from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
@@ -14,6 +15,7 @@ from support.clients.browser import Api, Ui
 from support.fakes.issuer import issuer
 from support.node.kv import list_rule, rule
 from support.processes.command import Holdfast
+from support.processes.running import Running
 
 PASSWORD = "correct horse"
 TEAM = """path "edit/data/team/*" { capabilities = ["create", "read", "update", "delete"] }
@@ -212,6 +214,37 @@ def test_folder_comparison_reads_values_only_on_request(ui: Ui, api: Api) -> Non
     expect(rows(ui)).to_have_text([by_key[0], "db hostdiffersdiffers", *by_key[1:]])
     ui.expect_text("1 secret with the same keys and values")
     ui.check("compare")
+
+
+def test_folder_comparison_equals_that_of_kv_diff(ui: Ui, api: Api, running: Running) -> None:
+    rng = Random(0)
+    values = [1, 1.0, True, "1", None, "", {}, [], [{"a": 1, "b": 2}], [{"b": 2, "a": 1}], {"x": 1}, {"x": {"y": 2}}]
+    for side in ("one", "two"):
+        for name in [*rng.sample(["a", "b", "c", "d/e", "d/f/g", "h/i"], 5), "gone", "private/key", "shut"]:
+            put(api, f"team/{side}/{name}", **{key: rng.choice(values) for key in rng.sample("klmnop", 5)})
+        put(api, f"team/{side}/same", key=[{"a": 1, "b": 2} if side == "one" else {"b": 2, "a": 1}], number=1.0)
+    put(api, "team/one/hidden", key=1)
+    api.delete("edit/data/team/two/gone")
+    denied = ("metadata/team/two/private/*", "+/team/one/shut", "+/team/two/hidden")
+    paths = [path.replace("+", route) for path in denied for route in ("data", "subkeys")]
+    token = api.create_token("differ", TEAM + "".join(rule(f"edit/{path}", '"deny"') for path in dict.fromkeys(paths)))
+    page = ui.open("/secrets/edit/team/one/?view=compare&other=edit/team/two", token=token)
+    cells = {"added": "missingpresent", "changed": "differsdiffers", "removed": "presentmissing"}
+    for flag, compared in (("-keys-only", "keys"), ("", "keys and values")):
+        line = f"kv diff -format=json -recursive {flag} edit/team/one edit/team/two"
+        result = Holdfast(running).run(line, HOLDFAST_TOKEN=token).json["data"]
+        if not flag:
+            page.get_by_label("Compare values too").check()
+            ui.click("Compare")
+        expected = [
+            f"{one['secret']} {' \u203a '.join(one['keys']) or 'all keys'}{cells[one['kind']]}"
+            + (" or hidden" if one["may_be_hidden"] else "")
+            for one in result["differences"]
+        ]
+        assert (len(expected) > 10, "hidden all keyspresentmissing or hidden" in expected) == (True, True)
+        expect(rows(ui)).to_have_text(expected)
+        ui.expect_text(f"{result['matching']} secret{'s' * (result['matching'] != 1)} with the same {compared}")
+        ui.expect_text(f"Access was denied to {', '.join(sorted(result['failures']))}.")
 
 
 @pytest.mark.exhaustive

@@ -17,6 +17,7 @@ _ASSIGNMENT = re.compile(
     r"(?P<rest>[^\n]*?)(?=(?<=[ \t])#|\n|\Z)",
     re.DOTALL,
 )
+_BARE_NAME = re.compile(r"[ \t]*+(?:export[ \t]++)?(?P<name>[A-Za-z_][\w.-]*+)[ \t]*+(?=#|\n|\Z)")
 _ESCAPES = {
     '"': {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", '"': '"', "\\": "\\"},
     "'": {"'": "'"},
@@ -60,6 +61,26 @@ def parse_dotenv(text: str, source: str, note: Callable[[str], None]) -> dict[st
         if names:
             note(f"{source}: {remark} {', '.join(dict.fromkeys(names))}.")
     return variables.values
+
+
+def list_names(text: str, source: str) -> list[str]:
+    """Return the variables that an example file names, with or without "=". Its values are only placeholders.
+
+    Raises LocalError, which names the line.
+    """
+    names = []
+    position = 0
+    while entry := _NEXT_ENTRY.search(text, position):
+        found = _BARE_NAME.match(text, entry.start()) or _ASSIGNMENT.match(text, entry.start())
+        if found is None:
+            raise error_at(source, text, entry.start(), "expected NAME=VALUE")
+        if "\n" in found[0] and found["rest"].strip():  # the quote ended in a later value, and hid the lines between
+            raise error_at(source, text, entry.start(), "the value's quote is not closed")
+        names.append(found["name"])
+        position = found.end()
+    if not names:
+        raise LocalError(f"{source} has no NAME=VALUE line.", field="data")
+    return list(dict.fromkeys(names))
 
 
 class _Variables:

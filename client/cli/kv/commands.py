@@ -37,6 +37,9 @@ kv.add_later(
         "copy": "holdfast.client.cli.kv.transfer:copy",
         "move": "holdfast.client.cli.kv.transfer:move",
         "restore": "holdfast.client.cli.kv.restore:restore",
+        "diff": "holdfast.client.cli.kv.comparing.diff:diff",
+        "promote": "holdfast.client.cli.kv.comparing.promote:promote",
+        "check": "holdfast.client.cli.kv.comparing.check:check",
         "export": "holdfast.client.cli.kv.folders.export:export",
         "import": "holdfast.client.cli.kv.folders.importing:import_",
     }

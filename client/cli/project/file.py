@@ -46,11 +46,16 @@ class Project:
 def load_project() -> Project:
     """Read the project file of the working directory. Raises LocalError, or OSError if it cannot be read."""
     path = find_project_file(Path.cwd())
+    return parse_project(read_text(path), str(path))
+
+
+def read_text(path: Path) -> str:
+    """Read a file of the repository, which may be a link to an endless one. Raises LocalError or OSError."""
     with path.open("rb") as file:
         content = file.read(_FILE_BYTES_MAX + 1)
     if len(content) > _FILE_BYTES_MAX:
-        raise LocalError(f"{path} is larger than 1 MiB. It should only list paths.")
-    return parse_project(decode_text(content, path, LocalError), str(path))
+        raise LocalError(f"{path} is larger than 1 MiB. Is it the right file?")
+    return decode_text(content, path, LocalError)
 
 
 def find_project_file(directory: Path) -> Path:

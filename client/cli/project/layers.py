@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.client.calls import kv
 from holdfast.client.cli.app import App
-from holdfast.client.cli.kv.paths import locate, mount_and_path, require_kv, short_path_hint
+from holdfast.client.cli.kv.paths import locate, mount_and_path, require_kv, require_versioning, short_path_hint
 from holdfast.client.cli.kv.requests import SecretLocation
 from holdfast.client.results import KvSecret
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound, PermissionDenied
@@ -29,21 +29,21 @@ class Layer:
     data: Mapping[str, Any] = field(repr=False)
 
 
-def read_layers(app: App, client: Client, paths: Sequence[str]) -> list[Layer]:
-    """Read the layers at `paths`, or raise the error of the first that cannot be read.
+def read_layers(app: App, client: Client, paths: Sequence[str], *, keys_only: bool = False) -> list[Layer]:
+    """Read the layers at `paths`, or raise the error of the first that cannot be read. keys_only: as in `read_secret`.
 
     In the usual case this is one call, because no mount is looked up unless the first segment turns out not to be it.
     """
     guesses = {path: SecretLocation(*mount_and_path("", path)) for path in paths}
-    layers = _read_together(client, guesses.values())
+    layers = {} if keys_only else _read_together(client, guesses.values())
     locations = {path: locate(app, client, "", path) for path in guesses if path not in layers}
     corrected = [location for path, location in locations.items() if location.versioned and location != guesses[path]]
-    layers |= _read_together(client, corrected)
+    layers |= {} if keys_only else _read_together(client, corrected)
     for path, location in locations.items():
         if path not in layers:
             with naming_layer(location):
                 require_kv(client, location)
-                layers[path] = read_secret(client, location)
+                layers[path] = read_secret(client, location, keys_only=keys_only)
     return [layers[path] for path in paths]
 
 
@@ -52,17 +52,23 @@ def merge(layers: Iterable[Layer]) -> dict[str, Any]:
     return {key: value for layer in layers for key, value in layer.data.items()}
 
 
-def read_secret(client: Client, location: SecretLocation, version: int = 0) -> Layer:
-    """Read a version of a secret, by default the current one. Raises NotFound if it is missing or deleted."""
-    response = client.logical.read(location.api_path("data"), {"version": version} if version else None)
+def read_secret(client: Client, location: SecretLocation, version: int = 0, *, keys_only: bool = False) -> Layer:
+    """Read a version of a secret, by default the current one. Raises NotFound if it is missing or deleted.
+
+    keys_only: read the keys at every depth, with None for each value. This needs a versioned mount.
+    """
+    if keys_only:
+        require_versioning(location)
+    route = "subkeys" if keys_only else "data"
+    response = client.logical.read(location.api_path(route), {"version": version} if version else None)
     if response.wrap_info is not None:
         raise PermissionDenied("reading this secret needs approval.")
     data = response.data or {}
     if not location.versioned:
         return Layer(location, 0, data)
-    if data.get("data") is None:
+    if data.get(route) is None:
         raise NotFound("this version is deleted or destroyed. `holdfast kv metadata get` lists the others.")
-    return Layer(location, data["metadata"]["version"], data["data"])
+    return Layer(location, data["metadata"]["version"], data[route])
 
 
 @contextmanager

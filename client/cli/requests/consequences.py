@@ -41,7 +41,7 @@ COMMANDS: Mapping[Consequence, Mapping[str, str]] = {
         "auth": "help list",
         "azure-vault": "show",
         "events": "subscribe",
-        "kv": "export get list search",
+        "kv": "check diff export get list search",
         "kv metadata": "get",
         "lease": "lookup",
         "migrate": "preflight replay verify",

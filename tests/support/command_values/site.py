@@ -103,6 +103,8 @@ def create_home(home: Path, other_token: str) -> None:
     (home / "policy.hcl").write_text(POLICY)
     (home / "request.json").write_text(json.dumps({"data": {"a": "new"}}))
     (home / "folder.json").write_text(json.dumps({"db": {"a": "new"}}))
+    (home / "holdfast.toml").write_text('[environments]\nold = ["kv1/app/db"]\nnew = ["kv2/app/db"]\n')
+    (home / ".env.example").write_text("a=\n")
     (home / "agent.hcl").write_text(
         'listener "tcp" {\n address = "127.0.0.1:5"\n tls_disable = true\n}\napi_proxy {}\n'
     )

@@ -1,0 +1,1 @@
+"""The commands that compare secrets and environments: diff, promote and check."""
