@@ -16,13 +16,14 @@ if TYPE_CHECKING:
     from holdfast.client.aio import AsyncClient
     from holdfast.client.cache import AsyncCachedKv, CachedKv
     from holdfast.client.config import ClientConfig
-    from holdfast.client.local_errors import LocalError, TlsFailed
+    from holdfast.client.local_errors import ApprovalRequired, LocalError, TlsFailed
     from holdfast.client.renewal.methods import AppRole, Auth, Certificate, Jwt, Kubernetes, TokenFile, Userpass
     from holdfast.client.sync import Client
     from holdfast.proto import errors
 
 __all__ = [
     "AppRole",
+    "ApprovalRequired",
     "AsyncCachedKv",
     "AsyncClient",
     "Auth",
@@ -40,6 +41,7 @@ __all__ = [
 ]
 
 _MODULES = {
+    "ApprovalRequired": "holdfast.client.local_errors",
     "AsyncCachedKv": "holdfast.client.cache",
     "AsyncClient": "holdfast.client.aio",
     "CachedKv": "holdfast.client.cache",

@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING, Any, Self, cast
 
 from grpc import StatusCode, aio
 
+from holdfast.client import held_calls
 from holdfast.client.api_aio import AsyncKv, AsyncLogical, AsyncRaft, AsyncSys, documented_as
 from holdfast.client.api_keys import AsyncKeys
+from holdfast.client.approvals import AsyncApprovals
 from holdfast.client.calls import auth as logins
 from holdfast.client.calls.auth import Code
 from holdfast.client.calls.call import Call
@@ -73,6 +75,8 @@ class AsyncClient(ClientBase):
         self.raft = AsyncRaft(self._execute)
         self.keys = AsyncKeys(self._execute)
         self.logical = AsyncLogical(self._execute)
+        self.approvals = AsyncApprovals(self._execute, sleep)
+        self._held = held_calls.HeldCalls(remembers=not self._state.config.wrap_ttl_s)
         self.seal_providers = AsyncSealProviders(self._execute)
 
     async def __aenter__(self) -> Self:
@@ -133,6 +137,9 @@ class AsyncClient(ClientBase):
             await channel.close()
 
     async def _execute[T](self, call: Call[T]) -> T:
+        return await held_calls.run_async(self._held.send(call, self.token), self._execute_with_token, self._sleep)
+
+    async def _execute_with_token[T](self, call: Call[T]) -> T:
         state, began_s = self._state, self._clock()
         keeper = state.keeper
         if keeper is not None and began_s >= keeper.usable_until_s and not call.pinned:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Self, cast
 
 import grpc
 
+from holdfast.client import held_calls
 from holdfast.client.api import Kv, Logical
 from holdfast.client.calls import auth as logins
 from holdfast.client.calls.auth import Code
@@ -31,6 +32,7 @@ from holdfast.proto.errors import Unauthenticated
 if TYPE_CHECKING:
     from holdfast.client.api_keys import Keys
     from holdfast.client.api_operators import Raft, Sys
+    from holdfast.client.approvals import Approvals
     from holdfast.client.renewal.lease import Lease
     from holdfast.client.renewal.methods import Auth
     from holdfast.client.seal_providers import SealProviders
@@ -91,6 +93,7 @@ class Client(ClientBase):
             self._sites = checker.SiteChecker(self._state, self._run, clock)
         self.kv = Kv(self._execute, self._watch)
         self.logical = Logical(self._execute)
+        self._held = held_calls.HeldCalls(remembers=not self._state.config.wrap_ttl_s)
         self._inherited_channels: list[grpc.Channel] = []
         """The parent process's channels. They are never used, closed or freed, because it shares their sockets."""
         FORK_HANDLERS[self] = Client._reset_after_fork
@@ -108,6 +111,13 @@ class Client(ClientBase):
         self.close()
 
     # These groups are imported lazily, because few programs use them.
+
+    @cached_property
+    def approvals(self) -> Approvals:
+        """Requests that wait for approval."""
+        from holdfast.client.approvals import Approvals
+
+        return Approvals(self._execute, self._sleep)
 
     @cached_property
     def sys(self) -> Sys:
@@ -246,6 +256,9 @@ class Client(ClientBase):
             yield
 
     def _execute[T](self, call: Call[T]) -> T:
+        return held_calls.run(self._held.send(call, self.token), self._execute_with_token, self._sleep)
+
+    def _execute_with_token[T](self, call: Call[T]) -> T:
         with self._intercept(call):
             state, began_s = self._state, self._clock()
             keeper = state.keeper

@@ -138,6 +138,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     """The client wrote the path of this write with a final slash (`pipeline/final_slash.py`)."""
     precondition: Precondition | None = None
     """Reject the write unless an object is still as the client saw it."""
+    never_waits: bool = False
+    """If a policy requires approval, reject the request instead of storing it. The UI then asks its user."""
 
     @property
     def is_retry(self) -> bool:

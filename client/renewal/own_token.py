@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from holdfast.client.local_errors import ApprovalRequired
 from holdfast.client.renewal import background
 from holdfast.client.renewal.schedule import RENEW_AT, Backoff, Input, Retry, State, Value
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied, Unauthenticated
@@ -172,7 +173,7 @@ def _confirm(value: Value[_Grant], request: Callable[[], Value[_Grant]]) -> Valu
         return request()
     except Unauthenticated:
         return _ending(-math.inf)
-    except PermissionDenied:
+    except PermissionDenied, ApprovalRequired:
         return _ending(value.expires_s)
 
 

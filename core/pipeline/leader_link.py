@@ -64,8 +64,9 @@ class LeaderLink:
         request = call.request
         intake = self._intake
         request = msgspec.structs.replace(request, forwarded_by=intake.node_id, timeout_s=call.deadline.remaining_s())
-        if request.keeps_restrictions and await intake.committer.transaction().feature_level() < FeatureLevel.V0_10:
-            request = msgspec.structs.replace(request, keeps_restrictions=False)  # the leader may not know the field
+        has_new_fields = request.keeps_restrictions or request.never_waits  # the leader may not know them
+        if has_new_fields and await intake.committer.transaction().feature_level() < FeatureLevel.V0_10:
+            request = msgspec.structs.replace(request, keeps_restrictions=False, never_waits=False)
         forwarder = self._forwarder
         is_authorization = call.kind is CallKind.AUTHORIZATION
         sending = (forwarder.forward_authorization if is_authorization else forwarder.forward)(leader_id, request)
@@ -78,7 +79,8 @@ class LeaderLink:
         leader_id = intake.consensus.leader_id()
         if leader_id in ("", intake.node_id):
             raise NoLeader("no other node is known to be the leader; retry the request")
-        request = msgspec.structs.replace(request, forwarded_by=intake.node_id, timeout_s=timeout_s)
+        # A read that needs approval comes back, and is forwarded as a write.
+        request = msgspec.structs.replace(request, forwarded_by=intake.node_id, timeout_s=timeout_s, never_waits=False)
         return await self._until_leader_changes(leader_id, self._forwarder.forward_read(leader_id, request))
 
     async def _until_leader_changes[T](self, leader_id: str, sending: Awaitable[T]) -> T:

@@ -63,6 +63,7 @@ from holdfast.proto.errors import (
     Uninitialized,
 )
 from holdfast.storage.bad_records import BadRecord
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.inconsistency import (
     Inconsistency,
 )
@@ -171,6 +172,8 @@ class ActionRunner:
         if not status.leader_id:
             raise NoLeader("no leader is currently known: retry the request") if status.peers else not_joined()
         forwarded = msgspec.structs.replace(request, forwarded_by=self.intake.node_id)
+        if request.never_waits and await self.intake.committer.transaction().feature_level() < FeatureLevel.V0_10:
+            forwarded = msgspec.structs.replace(forwarded, never_waits=False)  # the leader may not know the field
         halfway = asyncio.get_running_loop().time() + request.timeout_s / 2  # the response must not be late
         response = await self.forwarder.forward_action(status.leader_id, forwarded)
         if declared.action.after_forwarding is not None:

@@ -24,7 +24,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Operation, Response
 from holdfast.core.policy.approval_secrets import SecretState
 from holdfast.core.policy.conditions import Factor
-from holdfast.core.request import Request
+from holdfast.core.request import Precondition, Request
 from holdfast.core.tokens import AuthenticatedToken, tokens_prefix
 from holdfast.core.tokens.store import address_allowed, effective_expiration, entry_at
 from holdfast.core.wrapping import store
@@ -81,6 +81,7 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
     secret: SecretState | None = None
     """The KV secret that the request would change, as it was when the request was made."""
     denial: Denial | None = None
+    precondition: Precondition | None = None
 
     @property
     def approved(self) -> bool:
@@ -113,6 +114,7 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
             ignore_unknown=self.ignore_unknown,
             has_final_slash=False,
             keeps_restrictions=False,
+            precondition=self.precondition,
             token="",
             request_id=None,
             wrap_ttl_s=0,
@@ -222,6 +224,7 @@ async def defer(
         methods=frozenset(methods),
         node=node,
         secret=secret,
+        precondition=request.precondition,
     )
     wrapped = Wrapped(
         answer=response_codec.encode(Response()),

@@ -87,6 +87,11 @@ async def enforce_conditions(
     conditions, methods, approvals = _requirements(decisions, operation)
     call, txn = admitted.target.call, admitted.target.txn
     token, request = admitted.token, call.request
+    if approvals and request.never_waits:  # before an MFA code is spent
+        raise FailedPrecondition(
+            "this request requires approval: send it without X-Holdfast-Approval to ask for that",
+            details={"approval": "required"},
+        )
     codes = await _codes(txn, token, call, methods)
     waits_s = min((item.waits_s for item in conditions if item.factors), default=0)
     handler, action = admitted.route.spec.handler, admitted.route.spec.action

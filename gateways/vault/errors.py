@@ -136,7 +136,7 @@ _LOGINS: Mapping[str, tuple[str, int | None]] = {
 }
 """The phrase and status of a failed login, by auth method type."""
 
-_PUBLIC_DETAILS = ("mfa_method", "line", "column", "precondition", "blank_list")
+_PUBLIC_DETAILS = ("mfa_method", "line", "column", "precondition", "blank_list", "approval")
 
 _USERINFO = Routes("identity: oidc/provider/{name}/userinfo")
 """The OIDC UserInfo endpoint, whose clients understand only OAuth 2.0 errors (RFC 6750, section 3)."""

@@ -244,6 +244,8 @@ class VaultGateway:
             vault_api=True,
             as_stored=as_stored,
         )
+        if parsed.never_waits:
+            request = msgspec.structs.replace(request, never_waits=True)
         if parsed.has_final_slash or parsed.precondition:
             request = msgspec.structs.replace(
                 request, has_final_slash=parsed.has_final_slash, precondition=parsed.precondition
@@ -336,6 +338,8 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, route: ResolvedR
         parsed = proxy_cache.as_check(parsed)
     elif route.engine == "sys" and route in _LEASE_REVOCATIONS and user_agent(scope).startswith(b"Java"):
         parsed = msgspec.structs.replace(parsed, is_java_revocation=True)
+    if headers.get("approval") == "never":
+        parsed = msgspec.structs.replace(parsed, never_waits=True)
     if "observed" in headers and parsed.operation is Operation.READ:
         parsed = msgspec.structs.replace(parsed, observed=headers["observed"])
     if "precondition" in headers and parsed.operation.writes:

@@ -65,6 +65,7 @@ _HEADERS = {
     b"x-holdfast-request-id": "request_id",
     b"x-holdfast-request-age-ms": "request_age",
     b"x-holdfast-consistency": "consistency",
+    b"x-holdfast-approval": "approval",
     b"x-holdfast-observe": "observed",
     b"x-holdfast-precondition": "precondition",
 }
@@ -94,6 +95,8 @@ class VaultRequest(msgspec.Struct, frozen=True, kw_only=True):
     observed: str = ""
     """For a read, the header X-Holdfast-Observe (`preconditions.py`)."""
     precondition: Precondition | None = None
+    never_waits: bool = False
+    """The header `X-Holdfast-Approval: never`. See `Request.never_waits`."""
 
     def __repr__(self) -> str:
         return f"<VaultRequest {self.operation}>"

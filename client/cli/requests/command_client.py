@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, cast
 
-from holdfast.client.approvals import Approvals
 from holdfast.client.calls import logical
 from holdfast.client.calls.call import Call
 from holdfast.client.calls.kv_by_path import result_of
@@ -15,7 +14,6 @@ from holdfast.client.cli.output.responses import RequestShown, ResponseWrapped
 from holdfast.client.cli.requests.api_requests import ApiRequest
 from holdfast.client.cli.requests.translation import call_of, request_of
 from holdfast.client.config import ClientConfig
-from holdfast.client.held_calls import HeldCalls, run
 from holdfast.client.local_errors import ApprovalRequired, LocalError
 from holdfast.client.results import LogicalResponse
 from holdfast.client.sync import Client
@@ -37,11 +35,6 @@ class QuietClient(Client):
     announce_wait: Callable[[ApprovalRequired], None] | None = None
     """If it is set, a held call reports here, waits for approval, and then returns as if it had not been held."""
 
-    def __init__(self, config: ClientConfig) -> None:
-        super().__init__(config)
-        self._held = HeldCalls(remembers=not config.wrap_ttl_s)
-        self.approvals = Approvals(self._execute, self._sleep)
-
     def _execute[T](self, call: Call[T]) -> T:
         try:
             return self._execute_or_file(call)
@@ -56,7 +49,7 @@ class QuietClient(Client):
 
     def _execute_or_file[T](self, call: Call[T]) -> T:
         try:
-            return run(self._held.send(call, self.token), super()._execute, self._sleep)
+            return super()._execute(call)
         except FailedPrecondition as error:
             if error.details.get("ask") != "by path" or "KvService" in call.method:
                 raise

@@ -48,6 +48,7 @@ COMMANDS: Mapping[Consequence, Mapping[str, str]] = {
         "namespace": "list lookup",
         "network-rule": "list read report",
         "notification": "destinations list read",
+        "request": "list show",
         "operator": "attention capacity diagnose key-status members unseal-keys upgrade-check",
         "operator drill-state": "status",
         "operator feature-level": "status",

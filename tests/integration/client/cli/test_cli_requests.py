@@ -9,6 +9,8 @@ import pytest
 from support.processes.command import CommandResult, Holdfast
 from support.processes.running import Running, eventually
 
+from holdfast.client import ApprovalRequired, AsyncClient, CachedKv
+
 HELD = 6
 
 
@@ -127,3 +129,26 @@ def test_waiting_write_runs_if_approved_and_says_who_denied_it(team: Team) -> No
     assert "denied the request: not today" in denied.err
     team.ada(f"request withdraw {team.list_ids()[0]}")
     assert run_while_bob_decides(team, line).out == "1"
+
+
+def test_cache_repeats_a_held_read_without_a_second_request(team: Team) -> None:
+    with team.running.client(token=team.adas_token) as ada, CachedKv(ada) as cache:
+        for _ in range(2):
+            with pytest.raises(ApprovalRequired) as held:
+                cache.get("app/db", mount=team.name)
+        assert team.list_ids() == [held.value.id]
+        team.bob(f"request approve {held.value.id}")
+        assert cache.get("app/db", mount=team.name).data == {"KEY": "old", "OTHER": "1"}
+    assert team.list_ids() == []
+
+
+async def test_async_client_explains_and_completes_a_write(team: Team) -> None:
+    config = team.running.config
+    async with AsyncClient(config(token=team.adas_token)) as ada, AsyncClient(config(token=team.bobs_token)) as bob:
+        with pytest.raises(ApprovalRequired) as held:
+            await ada.kv.put("async", {"KEY": "1"}, mount=team.name)
+        request_id = held.value.id
+        await ada.approvals.explain(request_id, "release")
+        assert (await bob.approvals.list())[request_id]["reason"] == "release"
+        assert await bob.approvals.approve(request_id)
+        assert ((await ada.approvals.complete(request_id, wait_s=60)).data or {})["version"] == 1
