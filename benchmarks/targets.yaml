@@ -81,6 +81,7 @@
 - {headline: true, name: reads per second on the leader alone, workload: get-crowd, figure: per_second, at_least: 10000}
 - {headline: true, name: those reads within 50 ms, workload: get-crowd, figure: p95_ms, at_most: 50}
 - {name: reads per second through the Python client, workload: sdk-get, figure: per_second, at_least: 10000}
+- {name: reads per second with auth= beside a token, workload: sdk-get-auth, figure: per_second, beside_workload: sdk-get, at_least: 0.95}
 - {name: a cached secret within 20 µs, workload: sdk-cached-get, figure: p99_ms, at_most: 0.020}
 - {name: a change seen by 1000 watchers within 200 ms, workload: watch, figure: max_ms, at_most: 200}
 

@@ -134,6 +134,7 @@ _REQUESTS = Part(
         "cold-start",
         *_KEYS.workloads,
         "sdk-get",
+        "sdk-get-auth",
         "sdk-cached-get",
         "watch",
     ),

@@ -402,6 +402,6 @@ NATIVE_WORKLOADS = {name: workload for name, workload in catalogue.WORKLOADS.ite
 """The other workloads, which use one token and each server's own API: gRPC, or Vault's over HTTP/2."""
 
 DEFAULT_SERVERS = {workload.name: workload.kinds for workload in _WORKLOADS} | dict.fromkeys(
-    ("get-crowd", "get-crowd-everywhere", "watch", "sdk-get", "sdk-cached-get"), ("holdfast",)
+    ("get-crowd", "get-crowd-everywhere", "watch", "sdk-get", "sdk-get-auth", "sdk-cached-get"), ("holdfast",)
 )
 """The workloads that run by default, each with the kinds of cluster that run it."""

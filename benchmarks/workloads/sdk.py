@@ -1,10 +1,12 @@
 """Read workloads that use the Python SDK, as applications do."""
 
 import asyncio
+import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from random import Random
 
 from holdfast.benchmarks import sample_secrets
@@ -13,7 +15,7 @@ from holdfast.benchmarks.load import LoadResult
 from holdfast.benchmarks.servers.contract import Server
 from holdfast.benchmarks.wire.contract import WRONG
 from holdfast.benchmarks.workloads.contract import SECRETS, Plan, RunLoad, Workload
-from holdfast.client import AsyncClient, CachedKv, Client, ClientConfig, errors
+from holdfast.client import AsyncClient, Auth, CachedKv, Client, ClientConfig, TokenFile, errors
 
 _CACHED = 100
 
@@ -38,8 +40,19 @@ def _reads(server: Server, plan: Plan, chance: Random) -> Iterator[RunLoad]:
     yield lambda seconds: asyncio.run(_read(config, plan.in_flight, seconds, chance))
 
 
-async def _read(config: ClientConfig, in_flight: int, seconds: float, chance: Random) -> LoadResult:
-    async with AsyncClient(config) as client:
+@contextmanager
+def _reads_with_auth(server: Server, plan: Plan, chance: Random) -> Iterator[RunLoad]:
+    """Use the token of `sdk-get`, so that only the client's work differs."""
+    config = server.sdk()
+    with tempfile.TemporaryDirectory() as directory:
+        (file := Path(directory, "token")).write_text(config.token)
+        yield lambda seconds: asyncio.run(_read(config, plan.in_flight, seconds, chance, TokenFile(file)))
+
+
+async def _read(
+    config: ClientConfig, in_flight: int, seconds: float, chance: Random, auth: Auth | None = None
+) -> LoadResult:
+    async with AsyncClient(config, auth=auth) as client:
         await client.kv.get(sample_secrets.path(0))  # the first call opens the connection
         count = _Count()
         until_ns = time.perf_counter_ns() + int(seconds * 1e9)
@@ -90,6 +103,7 @@ def _cached_reads(server: Server, _plan: Plan, chance: Random) -> Iterator[RunLo
 
 SDK = (
     Workload("sdk-get", "the workload get through the Python SDK (AsyncClient)", _reads),
+    Workload("sdk-get-auth", "the workload sdk-get with a client that stays logged in", _reads_with_auth),
     Workload(
         "sdk-cached-get",
         f"read one of {_CACHED} secrets from the SDK's cache (CachedKv), one thread",

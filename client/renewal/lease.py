@@ -5,7 +5,7 @@ import math
 import threading
 import traceback
 from collections.abc import Callable, Mapping
-from concurrent.futures import Future, wait
+from concurrent.futures import CancelledError, Future, wait
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -151,7 +151,7 @@ class Lease:
                     return
                 due_s = min(self._maintain(), self._deliver())
                 self._wakeup.wait(max(0.0, min(due_s - self._clock(), CLOCK_CHECK_S)))
-        except RuntimeError:
+        except RuntimeError, CancelledError:  # the latter at the end of an event loop
             if self._is_open:
                 log.warning("a lease is no longer renewed, because its client was closed")
 
@@ -236,7 +236,7 @@ class Lease:
         try:
             if self._may_revoke:
                 try:
-                    self._logical.write(f"sys/leases/revoke/{lease_id}")
+                    self._logical.write(f"sys/leases/revoke/{lease_id}", {"sync": True})
                 except PermissionDenied:
                     self._may_revoke = False
             if not self._may_revoke:
