@@ -5,6 +5,7 @@ import sys
 
 import click
 
+from holdfast.benchmarks.access_review import access_review
 from holdfast.benchmarks.agent import agent
 from holdfast.benchmarks.audit_search import audit_search
 from holdfast.benchmarks.browsing import browse
@@ -52,6 +53,7 @@ def main() -> None:
       holdfast-bench stalls
       holdfast-bench isolation
       holdfast-bench audit-search
+      holdfast-bench access-review
       holdfast-bench removal
       holdfast-bench consensus --format=json
       holdfast-bench replication --secrets 100000
@@ -80,6 +82,7 @@ main.add_command(agent)
 main.add_command(stalls)
 main.add_command(isolation)
 main.add_command(audit_search)
+main.add_command(access_review)
 main.add_command(removal)
 main.add_command(vault_snapshot)
 main.add_command(replay)

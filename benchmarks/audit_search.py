@@ -151,10 +151,10 @@ def _measure_query(
     """Return a query's figures, and its seconds if it was complete. The CPU time includes the scanner processes."""
     wall_s, used_s, result = [], [], dict[str, Any]()
     for _ in range(rounds):
-        began, cpu_before_s = time.monotonic(), cpu_s(pids) + _exited_children_s(pids)
+        began, cpu_before_s = time.monotonic(), cpu_s(pids) + exited_children_s(pids)
         result = root.logical.write(_SEARCH, {**query, "timeout": "25s"}).data or {}
         wall_s.append(time.monotonic() - began)
-        used_s.append(cpu_s(pids) + _exited_children_s(pids) - cpu_before_s)
+        used_s.append(cpu_s(pids) + exited_children_s(pids) - cpu_before_s)
         if gaps := [gap["message"] for gap in result["gaps"] if gap["reason"] != "not_enabled"]:
             return f"incomplete: {gaps[0]}", None
     matches = result["total"] or len(result["entries"])
@@ -200,7 +200,7 @@ def _searching(root: Client) -> Iterator[None]:
         searches.result()
 
 
-def _exited_children_s(pids: Sequence[int]) -> float:
+def exited_children_s(pids: Sequence[int]) -> float:
     """Return the CPU seconds of the processes' children that have exited (cutime and cstime in proc(5))."""
     fields = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in pids]
     return sum(int(ticks) for values in fields for ticks in values[13:15]) / os.sysconf("SC_CLK_TCK")

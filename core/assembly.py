@@ -154,7 +154,7 @@ def build_router(
 
         unmounter = Unmounter(engines, plugins.methods, guards.check_side_effects, guards.secondaries_need, guards.role)
         network = partial(find_network_rule, router.patterns)
-        analysis = Services(policies, batch, search, router.find, router.mounted, network)
+        analysis = Services(policies, batch, search, router.find, router.mounted, network, guards.other_clusters)
         grants = Grants(policies)
         return [
             *system_mounts(engines, plugins.methods, batch, unmounter, list_api_addresses, grants),

@@ -51,6 +51,7 @@ COMMANDS = {
     "proxy": f"{_HERE}.commands.agent:proxy",
     "read": f"{_HERE}.commands.logical:read",
     "request": f"{_HERE}.commands.request:request",
+    "report": f"{_HERE}.commands.report:report",
     "run": f"{_HERE}.commands.run:run",
     "scan": f"{_HERE}.commands.scan:scan",
     "secrets": f"{_HERE}.commands.secrets:secrets",

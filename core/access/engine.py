@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any
 
 from holdfast.common.hcl import TEXT_BYTES_MAX
-from holdfast.core.access import draft_policy, token_access
+from holdfast.core.access import draft_policy, review, token_access
 from holdfast.core.access.evaluator import Services
 from holdfast.core.access.path_access import analyze_path
 from holdfast.core.audit_search.parameters import TIMEOUT, period_fields
@@ -29,6 +29,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.effects import Check, Effect, Via, with_effects
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX
 from holdfast.proto.errors import Overloaded
@@ -47,6 +48,21 @@ _PATH: Mapping[str, Field] = {
     "limit": _LIMIT,
     "timeout": TIMEOUT,
 }
+
+_FOLDER: Mapping[str, Field] = {
+    "path": Text("KV mount, folder or secret to review, such as secret/shop/prod.", required=True),
+    "after": Text("Where the page begins. Send all fields of the previous page's next_page."),
+    "limit": Integer(
+        "Maximum number of secrets on the page.",
+        minimum=1,
+        maximum=review.PAGE_SECRETS_MAX,
+        default=review.PAGE_SECRETS_MAX,
+    ),
+    **period_fields(review.DEFAULT_HOURS),
+}
+
+_REVIEW_EFFECTS = (Effect("audit.search", "update /sys/audit-search", (Via("update folder", Check.GRANTED),)),)
+"""A review shows who read what, so it needs the right to search the audit log too."""
 
 _TOKEN: Mapping[str, Field] = {
     "accessor": Text("Accessor of the token, or its hash from an audit entry.", secret=True),
@@ -71,8 +87,8 @@ class AccessAnalysisEngine:
     """Serves `sys/access-analysis`."""
 
     type = "access-analysis"
-    help = "Evaluates policies for a path, for a token, or for recent requests."
-    sole_routes = ("path", "token", "policy")
+    help = "Evaluates policies for a path, a folder, a token, or recent requests."
+    sole_routes = ("path", "token", "policy", "folder")
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -84,13 +100,17 @@ class AccessAnalysisEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the paths. They require sudo, because they reveal policies, identities, accessors and requests."""
-        return (
+        paths = (
             self._declare("path", analyze_path, "Find who can perform an operation on a path.", _PATH),
             self._declare("token", token_access.analyze_token, "Show what a token can reach and what it did.", _TOKEN),
             self._declare(
                 "policy", draft_policy.analyze_draft, "Show how a draft policy would change recent requests.", _POLICY
             ),
+            self._declare(
+                "folder", review.review_folder, "Show who can read a folder's secrets, and who did.", _FOLDER
+            ),
         )
+        return with_effects(paths, _REVIEW_EFFECTS)
 
     def _declare(self, pattern: str, analysis: Analysis, help_: str, fields: Mapping[str, Field]) -> PathSpec:
         operation = OperationSpec(partial(self._handle, analysis), help_, fields, reads=True, serialize=False)

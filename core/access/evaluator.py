@@ -9,6 +9,7 @@ from typing import Any
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.messages import HASH_PREFIX
 from holdfast.core.identity_templates import Subject
+from holdfast.core.leases.other_clusters import OtherClusters
 from holdfast.core.mounts.router import MatchedPath, MountedEngine
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable, mount_table
@@ -33,6 +34,7 @@ class Services:
     find: FindPath
     mounted: Callable[[MountTable, Scope], Sequence[MountedEngine]]
     find_network_rule: FindNetworkRule
+    other_clusters: Callable[[], OtherClusters | None]
 
 
 @dataclass(frozen=True)

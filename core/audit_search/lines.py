@@ -1,6 +1,7 @@
 """Parses audit log lines, and decides whether they match a filter."""
 
 import ipaddress
+import re
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from operator import attrgetter
@@ -18,6 +19,7 @@ from holdfast.core.audit_search.messages import (
     UNKNOWN,
     Entry,
     Filter,
+    SecretReads,
 )
 
 FULL_LINE_BYTES_MAX = 64 * 1024
@@ -78,7 +80,9 @@ class _Request(msgspec.Struct, frozen=True, gc=False):
     namespace: _Namespace = _Namespace()
     data: msgspec.Raw = msgspec.field(default_factory=msgspec.Raw)
     remote_address: str = ""
+    mount_point: str = ""
     mount_type: str = ""
+    mount_accessor: str = ""
     wrap_ttl: int = 0
 
 
@@ -172,6 +176,8 @@ class Line(msgspec.Struct, frozen=True, gc=False):
 
 parse_line: Callable[[bytes], Line] = msgspec.json.Decoder(Line).decode
 
+_find_read_paths = re.compile(rb'"operation":"read","path":"([^"]*)').findall
+
 _parse_parameters = msgspec.json.Decoder(dict[str, msgspec.Raw] | str | None).decode
 
 
@@ -210,6 +216,7 @@ GROUP_FIELDS: Mapping[str, Callable[[Line], Any]] = {
         line.response.wrap_info.awaits_approval if line.request.wrap_ttl else bool(line.response.wrap_info.ttl)
     ),
     "effect_paths": lambda line: tuple(effect.path for effect in line.effects),
+    "mount_point": attrgetter("request.mount_point"),
     "minute": lambda line: line.time[:16],
 }
 """The values by which entries can be grouped."""
@@ -225,10 +232,12 @@ class Matcher:
 
     needles: byte strings that every matching line contains. They only save parsing: a line can contain a needle
         anywhere, for example in a parameter name, so `matches` decides.
+    may_match: if set, a further check that saves parsing. It is true of every matching line.
     """
 
     def __init__(self, filter_: Filter) -> None:
         self.needles: list[bytes] = [b'{"time":"'] if filter_.type == "any" else []
+        self.may_match: Callable[[bytes], bool] | None = None
         self._conditions: list[Callable[[Line], bool]] = []
         if finds_unanswered(filter_):  # the scanner passes only those requests that have no response
             self.needles.append(b'"type":"re')
@@ -262,6 +271,8 @@ class Matcher:
             self._require_namespace(filter_)
         if filter_.path:
             self._require_path(filter_)
+        if filter_.reads is not None:
+            self._require_reads(filter_.reads)
         if filter_.network:
             self._require_network(filter_.network)
 
@@ -314,6 +325,34 @@ class Matcher:
         self._conditions.append(
             lambda line: is_wanted(line, line.request.path) or any(is_wanted(line, one.path) for one in line.effects)
         )
+
+    def _require_reads(self, reads: SecretReads) -> None:
+        is_held = GROUP_FIELDS["awaits_approval"]
+
+        def is_wanted(line: Line) -> bool:
+            request = line.request
+            if request.mount_accessor not in ("", reads.accessor) or is_held(line):
+                return False
+            return reads.find_name(request.namespace.path + request.path, request.mount_point) is not None
+
+        self._conditions.append(is_wanted)
+        if reads.prefix:
+            self.needles.append(msgspec.json.encode(reads.prefix)[1:-1])
+        prefix, after, last = reads.prefix.encode(), reads.after.encode(), reads.last.encode() or b"\xff"
+
+        def may_be_in_range(text: bytes) -> bool:
+            """Try each end of each path as the name. UTF-8 sorts like the text that it encodes."""
+            for path in _find_read_paths(text):
+                if b"\\" in path:
+                    return True
+                name = path
+                while name := name.partition(b"/")[2]:
+                    if after < name <= last and name.startswith(prefix):
+                        return True
+            return False
+
+        if reads.after or reads.last:
+            self.may_match = may_be_in_range
 
     def _require_network(self, cidr: str) -> None:
         network = ipaddress.ip_network(cidr)

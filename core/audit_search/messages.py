@@ -25,6 +25,33 @@ class _Message(msgspec.Struct, kw_only=True):
         return f"<{type(self).__name__}>"  # the fields contain paths
 
 
+class SecretReads(_Message, kw_only=True, forbid_unknown_fields=True):
+    """Selects the requests that returned the value of a KV secret whose name is in a range.
+
+    mount: the mount's path, with its namespace. accessor: finds the entries from before the mount was moved, too.
+    routes: what may stand between the mount and a name, such as "data/".
+    prefix: the text with which the names begin.
+    after, last: the range is after < name <= last. Either may be "" for no limit.
+    """
+
+    mount: str
+    accessor: str
+    routes: tuple[str, ...]
+    prefix: str
+    after: str
+    last: str
+
+    def find_name(self, path: str, mount_point: str) -> str | None:
+        """Return the name in a logged path with its namespace, if it is selected. mount_point: "" if not logged."""
+        mount = mount_point or self.mount
+        for route in self.routes:
+            if path.startswith(mount + route):
+                name = path[len(mount) + len(route) :]
+                is_in_range = name > self.after and (not self.last or name <= self.last)
+                return name if is_in_range and name.startswith(self.prefix) else None
+        return None
+
+
 class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     """The conditions that an entry must meet. An empty field matches every entry.
 
@@ -40,6 +67,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     accessor, token: hashes.
     network: a CIDR block.
     policy: the name of a policy that the caller had, or was limited by.
+    reads: also excludes the requests that were only held for approval.
     """
 
     namespace: str = ""
@@ -60,6 +88,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     token: str = ""
     network: str = ""
     policy: str = ""
+    reads: SecretReads | None = None
 
 
 class Query(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -131,6 +160,8 @@ class GapReason(enum.StrEnum):
     DEVICE_FAILED = "device_failed"
     UNREADABLE = "unreadable"
     TIME_LIMIT = "time_limit"
+    TOO_MANY_READERS = "too_many_readers"
+    OTHER_CLUSTERS = "other_clusters"
 
 
 class Gap(_Message, kw_only=True):

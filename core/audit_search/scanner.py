@@ -54,8 +54,8 @@ RESPONSE_DELAY_S, REQUEST_DELAY_S = 5.0, 100.0
 _DISORDER_S = 1.0
 """How much later a response's time may be than that of a response that was written after it."""
 
-_GROUP_BYTES_MAX = 4 * 1024 * 1024
-"""The maximum size of the keys of all groups."""
+_GROUP_BYTES_MAX = 3840 * 1024
+"""The maximum size of all groups. A result must fit a message between nodes, which has at most 4 MiB."""
 
 _NEEDLE_CHOICE_CHUNKS = 64
 """The rarest needle is chosen again after this many chunks."""
@@ -105,7 +105,7 @@ class _Collector:
                 group.first, group.last = min(group.first, time), max(group.last, time)
             elif len(groups) < GROUPS_MAX and self._group_bytes < _GROUP_BYTES_MAX:
                 groups[key] = Group(key=key, count=1, first=time, last=time)
-                self._group_bytes += len(msgspec.msgpack.encode(key))
+                self._group_bytes += len(msgspec.msgpack.encode(groups[key]))
             else:
                 self._result.groups_truncated = True
 
@@ -178,7 +178,7 @@ class _Scan:
         if self._chunks % _NEEDLE_CHOICE_CHUNKS == 0:
             self._needle = min(self._matcher.needles, key=lambda needle: (data.count(needle), -len(needle)))
         self._chunks += 1
-        needle, unanswered = self._needle, self._unanswered
+        needle, unanswered, may_match = self._needle, self._unanswered, self._matcher.may_match
         skip_requests, until = self._query.filter.type in ("response", "event"), self._query.end.encode()
         while (found := data.rfind(needle, begin, end)) >= 0:
             end = data.rfind(b"\n", begin, found) + 1 or begin  # the start of this line
@@ -192,7 +192,8 @@ class _Scan:
                 unanswered.add_response(text)
                 if text[TIME] >= until:
                     continue
-            self._collect(text)
+            if may_match is None or may_match(text):
+                self._collect(text)
 
     def _collect(self, text: bytes, default_error: str = "") -> None:
         query = self._query

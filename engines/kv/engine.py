@@ -23,6 +23,7 @@ from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.internal.layout import Layout, ObjectKind
+from holdfast.core.plugin.internal.secret_facts import SecretFacts
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects
@@ -161,6 +162,13 @@ class KvEngine:
             return None
         secret = decode_secret(await view.get(metadata_key(ctx)))
         return None if secret is None or secret.gone(ctx.now) else await find_denials(ctx, view, secret)
+
+    async def secret_facts(self, view: StorageView, name: str) -> SecretFacts | None:
+        """Describe a secret of either version for an access review. None if it is deleted, or never had a value."""
+        secret = decode_secret(await view.get(f"meta/{name}"))
+        if secret is None or secret.deleted is not None or not secret.versions:
+            return None
+        return SecretFacts(secret.arrived or secret.created, secret.last_written, secret.guarded)
 
     def name_folders(self, pattern: str) -> Sequence[str]:
         """Return the storage folder of the secrets, for case-insensitive lookups."""

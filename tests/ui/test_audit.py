@@ -2,6 +2,7 @@
 
 import csv
 import io
+import json
 from collections.abc import Iterator
 
 import pytest
@@ -126,6 +127,59 @@ def test_access_analysis_lists_policy_and_token(ui: Ui) -> None:
     expect(page.get_by_role("table", name="Policies")).to_contain_text("ledger-reader")
     expect(page.get_by_role("table", name="Tokens")).to_contain_text("token-ledger-app")
     ui.check("who-has-access")
+
+
+@pytest.mark.usefixtures("leaked")
+def test_pasted_paths_and_folders_get_true_answers(ui: Ui) -> None:
+    for typed in ("/v1/ledger/data/db", "ledger"):
+        page = ui.open(f"/policies/who?path={typed}")
+        expect(page.get_by_role("table", name="Tokens")).to_contain_text("token-ledger-app")
+    ui.open("/policies/why-denied?policies=ledger-reader&path=/v1/ledger/data/db")
+    ui.expect_text("The deciding rule allows it")
+    page = ui.open("/audit?outcome=denied")
+    ui.fill("Path", "ledger/db ")
+    ui.click("Search")
+    expect(page.get_by_role("table", name="Audit entries").locator("tbody code")).to_have_text(["ledger/data/db"])
+    ui.fill("Path", "ledger/absent")
+    ui.click("Search")
+    ui.expect_text("Searched ledger/absent and everything below it, from")
+
+
+def test_why_denied_names_a_tokens_network_and_its_disabled_entity(ui: Ui, api: Api) -> None:
+    api.write("sys/policies/acl/bound-reader", {"policy": POLICY})
+    api.write("sys/auth/bound", {"type": "userpass"})
+    user = {"password": "correct-horse", "token_policies": "bound-reader", "token_bound_cidrs": "127.0.0.0/8"}
+    api.write("auth/bound/users/bea", user)
+    auth = json.loads(api.send("POST", "auth/bound/login/bea", {"password": "correct-horse"}).data)["auth"]
+    page = ui.open("/policies/why-denied?path=ledger/db&address=192.0.2.1")
+    ui.fill("Or a token accessor", auth["accessor"])
+    ui.click("Explain")
+    expect(page.get_by_role("alert")).to_contain_text("DeniedThe token works only from 127.0.0.0/8")
+    api.write(f"identity/entity/id/{auth['entity_id']}", {"disabled": True})
+    page = ui.open("/policies/why-denied?path=ledger/db")
+    ui.fill("Or a token accessor", auth["accessor"])
+    ui.click("Explain")
+    expect(page.get_by_role("alert")).to_contain_text("DeniedThe token's entity is disabled")
+
+
+@pytest.mark.usefixtures("leaked")
+def test_access_review_is_unknown_until_the_log_covers_its_period(ui: Ui, api: Api) -> None:
+    api.write("ledger/data/idle", {"data": {"key": "value"}})
+    api.write("sys/policies/acl/=idle", {"policy": POLICY})
+    page = ui.open("/audit/review")
+    ui.fill("Folder", "ledger")
+    ui.click("Review")
+    rows = page.get_by_role("table", name="Secrets").locator("tbody tr")
+    expect(rows.filter(has_text="ledger/db")).to_contain_text("token-ledger-app (3)")
+    expect(rows.filter(has_text="ledger/idle")).to_contain_text("unknown")
+    ui.click("Use the period that the log covers")
+    expect(rows.filter(has_text="ledger/idle")).to_contain_text("unused")
+    ui.check("access-review")
+    with page.expect_download() as download:
+        ui.click("Export CSV")
+    exported = csv.DictReader(io.StringIO(download.value.path().read_text("utf-8-sig")))
+    usage = {row["name"]: row["usage"] for row in exported}
+    assert (usage["ledger/db"], usage["ledger-reader"], usage["'=idle"]) == ("read", "read", "unused")
 
 
 def test_leaked_token_investigation_and_revocation(ui: Ui, api: Api, leaked: str) -> None:

@@ -23,15 +23,15 @@ _OUTCOMES = ("success", "denied", "error", "unknown")
 def period_options[F: Callable[..., Any]](default: str) -> Callable[[F], F]:
     """Add the options -start and -end to a command. default: the length of the period if -start is omitted."""
     start = click.option(
-        "--start", metavar="TIME", callback=_to_api_time, help=f"Start of the period: {FORMS}.  [default: {default}]"
+        "--start", metavar="TIME", callback=to_api_time, help=f"Start of the period: {FORMS}.  [default: {default}]"
     )
     end = click.option(
-        "--end", metavar="TIME", callback=_to_api_time, help="End of the period, in the same forms.  [default: now]"
+        "--end", metavar="TIME", callback=to_api_time, help="End of the period, in the same forms.  [default: now]"
     )
     return lambda command: start(end(command))
 
 
-def _to_api_time(_context: click.Context, option: click.Parameter, text: str | None) -> str | None:
+def to_api_time(_context: click.Context, option: click.Parameter, text: str | None) -> str | None:
     """Resolve a time in this machine's zone. A duration is left to the node, whose clock dates the audit log."""
     from holdfast.common.times import parse_ago
 

@@ -35,7 +35,7 @@ COMMANDS: Mapping[Consequence, Mapping[str, str]] = {
         "policy": "fmt",
     },
     Consequence.READS: {
-        "": "agent list monitor path-help proxy read run status",
+        "": "agent list monitor path-help proxy read report run status",
         "agent": "generate-config",
         "audit": "hash list search verify",
         "auth": "help list",

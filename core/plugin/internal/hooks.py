@@ -22,6 +22,7 @@ from holdfast.core.plugin.internal.layout import NO_LAYOUT, Layout
 from holdfast.core.plugin.internal.merging import MergeRule
 from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.internal.restrictions import Restriction
+from holdfast.core.plugin.internal.secret_facts import SecretFacts
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.periodic import Periodic, PeriodicContext
 from holdfast.core.plugin.removals import UNSENT_OBLIGATIONS, Removals
@@ -76,6 +77,8 @@ class Hooks(msgspec.Struct, frozen=True, kw_only=True):
     diagnose: Callable[[HandlerContext, StorageView], AsyncIterator[Finding]] | None = None
     restriction: Callable[[HandlerContext, StorageView], _Async[Restriction | None]] | None = None
     name_folders: Callable[[str], Sequence[str]] | None = None
+    secret_facts: Callable[[StorageView, str], _Async[SecretFacts | None]] | None = None
+    """Describes the secret of a name, or returns None. See `secret_facts.py`. For the KV engine only."""
 
     attention: Sequence[RecordCheck] = ()
     """See `attention.py`."""

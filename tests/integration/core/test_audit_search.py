@@ -1,5 +1,7 @@
 """Audit search and access analysis on real nodes with worker processes, through the `holdfast` command."""
 
+import csv
+import re
 import signal
 import ssl
 from contextlib import closing
@@ -51,6 +53,18 @@ def test_audit_search_covers_all_nodes_and_reports_unreachable_ones(tmp_path: Pa
         assert "3 newly denied" in holdfast("policy simulate billing -", stdin='path "a" { capabilities = ["read"] }')
         assert holdfast("policy validate -", stdin='\npath "a/+*" {}', code=2).startswith("-:2:1: error: ")
 
+        assert "Searched secret/absent and everything below it, from" in holdfast("audit search -path=secret/absent")
+
+        holdfast("policy write =formula -", stdin='path "secret/data/*" { capabilities = ["read"] }')
+        holdfast("kv put secret/billing/idle password=-", stdin="s3cr3t")
+        first_run = holdfast.run("report secret/billing")
+        assert "Secrets: 1 read, 1 unknown" in first_run.out
+        since = re.findall(r"complete from (\S+):", first_run.err)[0]
+        exported = holdfast(f"report secret/billing -since={since} -format=csv").removeprefix("\ufeff")
+        rows = {row["name"]: (row["usage"], row["read_by"]) for row in csv.DictReader(exported.splitlines())}
+        assert rows["secret/billing/db"] == ("read", "token-web (3)")
+        assert rows["secret/billing/idle"] == rows["'=formula"] == ("unused", "")
+
         leader = running.cluster.wait_serving()
         other = next(node for node in nodes if node is not leader)
 
@@ -62,6 +76,8 @@ def test_audit_search_covers_all_nodes_and_reports_unreachable_ones(tmp_path: Pa
         other.kill()
         assert gap() == ["unreachable"]
         assert f"not covered: {other.node_id}" in holdfast.run(reads, f"-address={leader.api_address}").err
+        report = holdfast.json(f"report secret/billing -since={since} -address={leader.api_address}")
+        assert [secret["usage"] for secret in report["secrets"]] == ["read", "unknown"]
         other.start()
         eventually(lambda: gap() == ["sealed"], "the restarted node is reported as sealed")
 

@@ -80,6 +80,7 @@ LINES = {
     "policy read": "reader",
     "policy why-denied": "-policies=reader kv2/data/app/db",
     "proxy": "-check -config=agent.hcl",
+    "report": "kv2/app",
     "read": "kv2/data/app/db",
     "run": f"-secret={_SECRET} true",
     "scan": "policy.hcl",

@@ -23,6 +23,7 @@ import {
 } from "lucide";
 import type { Route } from "../app/router";
 import type { Section } from "../app/section";
+import { AccessReview } from "./audit/AccessReview";
 import { AuditLog } from "./audit/AuditLog";
 import { TokenInvestigation } from "./audit/TokenInvestigation";
 import { Certificates } from "./certificates/Certificates";
@@ -141,10 +142,14 @@ export const adminSections: Section[] = [
     group: "Operations",
     path: "/audit",
     needs: ["sys/audit-search", "sys/access-analysis/token"],
-    pages: [{ title: "Investigate a token", icon: ScrollText, path: "/audit/token" }],
+    pages: [
+      { title: "Investigate a token", icon: ScrollText, path: "/audit/token" },
+      { title: "Access review", icon: ScrollText, path: "/audit/review", keywords: "report, unused, stale" },
+    ],
     routes: [
       { pattern: "/audit", component: AuditLog },
       { pattern: "/audit/token", component: TokenInvestigation },
+      { pattern: "/audit/review", component: AccessReview },
     ],
   },
   {

@@ -18,6 +18,7 @@ def policies(_: Surroundings) -> Area:
         write("sys/policy-validate", policy=_POLICY),
         write("sys/why-denied", path="kv/admin", operation="read", policies=["app"]),
         write("sys/access-analysis/path", path="kv/app"),
+        write("sys/access-analysis/folder", path="kv/app"),
         write("sys/access-analysis/policy", name="app"),
         write("sys/access-analysis/token", token="$token"),
     )

@@ -160,6 +160,7 @@ _POLICIES = [
     write("sys/capabilities-accessor", path="kv/data/a/x", accessor="<ada-accessor>"),
     write("sys/why-denied", path="kv/data/a/x", operation="read", accessor="<ada-accessor>"),
     write("sys/access-analysis/path", path="kv/data/a/x"),
+    write("sys/access-analysis/folder", path="kv/a"),
     write("sys/access-analysis/token", accessor="<ada-accessor>"),
     write("sys/access-analysis/policy", name="app", policy="# empty"),
     write("sys/policy-validate", policy=_ALLOW_ALL),
