@@ -54,6 +54,7 @@ def test_challenge_does_not_open(ui: Ui, api: Api, condition: str) -> None:
 def test_open_challenge_leaves_no_accessor(ui: Ui, api: Api) -> None:
     page = ui.open("/secrets/late/db", token=create_login(api, CONDITIONS["approval"]))
     ui.click("Reveal all")
+    ui.click("Request approval")
     accessor = page.locator("dialog pre").inner_text()
     ui.go_idle()
     ui.expect_text("without activity")

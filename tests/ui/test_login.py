@@ -378,6 +378,7 @@ def test_control_group_read_continues_after_approval(ui: Ui, api: Api) -> None:
 
     page = ui.open("/secrets/secret/approved/db", token=logins["requester"]["client_token"])
     ui.click("Reveal all")
+    ui.click("Request approval")
     ui.click("Continue")
     ui.expect_text("request needs further approval")
     ui.check("approval-prompt")

@@ -1,12 +1,12 @@
 /** A request that waits for the user, because a policy requires an MFA code or other people's approval. */
 import { Store } from "../lib/store";
-import type { WrapInfo } from "./client";
 
-type Demand = { kind: "mfa"; method: string } | { kind: "approval"; wrapInfo: WrapInfo };
+type Demand =
+  { kind: "mfa"; method: string } | { kind: "reason" } | { kind: "approval"; accessor: string; namespace?: string };
 
 export type Challenge = Demand & {
   path: string;
-  /** Continue the request. A rejection leaves the challenge open. */
+  /** Continue the request, with the code or the reason. A rejection leaves the challenge open. */
   respond: (code: string) => Promise<void>;
   cancel: () => void;
 };

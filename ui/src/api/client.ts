@@ -4,8 +4,11 @@ import { session } from "../app/session";
 import { isJsonObject, type JsonObject, parseJson, stringifyJson } from "../lib/json";
 import { Store } from "../lib/store";
 import { askUser } from "./challenge";
+import { approvedLoads, keyOf, type RequestStatus, waitingRequests } from "./held";
 
 const TIMEOUT_MS = 60_000;
+
+const WRAP_TTL = "X-Vault-Wrap-TTL";
 
 const CLIENT_ID = [...crypto.getRandomValues(new Uint8Array(16))]
   .map((byte) => byte.toString(16).padStart(2, "0"))
@@ -45,6 +48,7 @@ export interface WrapInfo {
   ttl: number;
   creation_time: string;
   creation_path: string;
+  awaits_approval?: boolean;
 }
 
 export interface Envelope<T> {
@@ -82,13 +86,14 @@ export class FileBody {
   constructor(readonly file: Blob) {}
 }
 
-/** A control group holds the request until it is approved. */
+/** A control group requires approval, so the request has not run. */
 export class ApprovalRequired extends ApiError {
+  /** `obtain` leads the user through the approval. The page's next load of the same request then succeeds. */
   constructor(
     path: string,
-    readonly wrapInfo: WrapInfo,
+    readonly obtain: () => Promise<void>,
   ) {
-    super(403, `This request needs approval. Give the approvers this accessor: ${wrapInfo.accessor}`, path);
+    super(403, "This request needs approval, and has not run.", path);
   }
 }
 
@@ -204,16 +209,78 @@ const mayPrompt = ({ signal, token }: Options): boolean =>
   !signal && (token === undefined || token === session.value?.token);
 
 async function requestWithApproval<T>(method: string, path: string, options: Options): Promise<T> {
-  const body = await requestWithMfa<T & Partial<Envelope<unknown>>>(method, path, options);
-  const wrapInfo = body.wrap_info;
-  if (!wrapInfo || options.headers?.["X-Vault-Wrap-TTL"] || path.startsWith("sys/wrapping/")) return body;
-  // A wrapping token that was not asked for means that a control group holds the request.
-  const refusal = new ApprovalRequired(path, wrapInfo);
-  if (!mayPrompt(options)) throw refusal;
+  const key = () => keyOf(method, path, options);
+  const loaded = approvedLoads.size ? approvedLoads.get(key()) : undefined;
+  if (loaded && (options.signal || loaded.isFresh)) {
+    loaded.isFresh = false;
+    return loaded.body as T;
+  }
+  if (method !== "GET" && !options.signal) approvedLoads.clear();
+
   const { namespace, onResponse } = options;
+  const obtain = async () => {
+    const body = await request(method, path, { ...options, signal: undefined });
+    approvedLoads.set(key(), { body, isFresh: true });
+  };
+  const refusal = () => new ApprovalRequired(path, obtain);
+  let wrapInfo = waitingRequests.size && mayPrompt(options) ? waitingRequests.get(key()) : undefined;
+  if (!wrapInfo || !(await mayStillRun(wrapInfo, options))) {
+    const body = await requestOrFile<T & Partial<Envelope<unknown>>>(method, path, options, refusal);
+    wrapInfo = heldIn(body, path, options);
+    if (!wrapInfo) return body;
+    waitingRequests.set(key(), wrapInfo);
+  }
+  if (!mayPrompt(options)) throw refusal();
+
+  const { token, accessor } = wrapInfo;
+  const ttl = options.headers?.[WRAP_TTL];
+  const headers = ttl ? { [WRAP_TTL]: ttl } : undefined;
   const unwrap = () =>
-    requestOnce<T>("POST", "sys/wrapping/unwrap", { body: { token: wrapInfo.token }, namespace, onResponse });
-  return askUser({ kind: "approval", wrapInfo }, path, unwrap, refusal);
+    requestOnce<T>("POST", "sys/wrapping/unwrap", { body: { token }, namespace, headers, onResponse });
+  const body = await askUser({ kind: "approval", accessor, namespace }, path, unwrap, refusal());
+  waitingRequests.delete(key());
+  return body;
+}
+
+/** Send a request. If it needs approval, the approvers get it only after the user has confirmed that. */
+async function requestOrFile<T extends Partial<Envelope<unknown>>>(
+  method: string,
+  path: string,
+  options: Options,
+  refusal: () => Error,
+): Promise<T> {
+  try {
+    const headers = { ...options.headers, "X-Holdfast-Approval": "never" };
+    return await requestWithMfa<T>(method, path, { ...options, headers });
+  } catch (error) {
+    if (!detailsOf(error).approval) throw error;
+  }
+  if (!mayPrompt(options)) throw refusal();
+  const reason = await askUser({ kind: "reason" }, path, async (text) => text, refusal());
+  const body = await requestWithMfa<T>(method, path, options);
+  const accessor = heldIn(body, path, options)?.accessor;
+  if (accessor && reason) await requestOwn("reason", { accessor, reason }, options);
+  return body;
+}
+
+/** Return the wrapping token of a held request. One that was not asked for always is. */
+function heldIn({ wrap_info }: Partial<Envelope<unknown>>, path: string, options: Options): WrapInfo | undefined {
+  const isWanted = options.headers?.[WRAP_TTL] || path.startsWith("sys/wrapping/");
+  return wrap_info && (wrap_info.awaits_approval || !isWanted) ? wrap_info : undefined;
+}
+
+async function mayStillRun({ accessor }: WrapInfo, options: Options): Promise<boolean> {
+  try {
+    const { state } = (await requestOwn("status", { accessor }, options)).data;
+    return state === "waiting" || state === "approved";
+  } catch (error) {
+    if (hasStatus(error, 400)) return false; // it has expired, or was completed or withdrawn
+    throw error;
+  }
+}
+
+function requestOwn(route: string, body: JsonObject, { namespace }: Options): Promise<Envelope<RequestStatus>> {
+  return withinSession(requestOnce("POST", `sys/control-group/own/${route}`, { body, namespace }));
 }
 
 async function requestWithMfa<T>(method: string, path: string, options: Options): Promise<T> {

@@ -1,7 +1,7 @@
 /** What a screen shows instead of its data: loading, empty, denied and failed. */
-import { CloudOff, type IconNode, Inbox, SearchX, ShieldX, TriangleAlert } from "lucide";
+import { CloudOff, type IconNode, Inbox, SearchX, ShieldX, Stamp, TriangleAlert } from "lucide";
 import type { ComponentChildren } from "preact";
-import { ApiError, hasStatus, isDenied, isNotFound, messageOf } from "../api/client";
+import { ApiError, ApprovalRequired, hasStatus, isDenied, isNotFound, messageOf } from "../api/client";
 import type { QueryState } from "../api/query";
 import { Button } from "./Button";
 import { Alert } from "./Display";
@@ -53,6 +53,14 @@ export function Denied({ error, title, advice }: { error: unknown; title?: strin
 }
 
 export function ErrorState({ error, retry }: { error: unknown; retry?: () => void }) {
+  if (error instanceof ApprovalRequired) {
+    const action = retry && <Button onClick={() => error.obtain().then(retry)}>Request approval</Button>;
+    return (
+      <Empty icon={Stamp} title="This page needs approval" action={action}>
+        Other people must approve your request for <code>{error.path}</code>.
+      </Empty>
+    );
+  }
   if (isDenied(error)) return <Denied error={error} />;
   const [icon, title] = isNotFound(error)
     ? [SearchX, "Not found"]
@@ -78,7 +86,7 @@ interface AsyncProps<T> {
 /** Render a query's data, or its loading, denied or error state. Data whose reload failed is marked as outdated. */
 export function Async<T>({ query, denied, children }: AsyncProps<T>) {
   const { data, error } = query;
-  if (denied && isDenied(error)) return <Denied error={error} {...denied} />;
+  if (denied && isDenied(error) && !(error instanceof ApprovalRequired)) return <Denied error={error} {...denied} />;
   if (error && (data === undefined || isDenied(error) || isNotFound(error))) {
     return <ErrorState error={error} retry={query.reload} />;
   }

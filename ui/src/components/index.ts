@@ -7,6 +7,7 @@ export * from "./Form";
 export * from "./Icon";
 export * from "./Page";
 export * from "./Person";
+export * from "./RequestProgress";
 export * from "./Secret";
 export * from "./States";
 export * from "./Table";
