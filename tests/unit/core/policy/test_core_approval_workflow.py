@@ -139,3 +139,12 @@ async def test_vault_api_gets_a_plain_wrapping_token() -> None:
     them = await team()
     held = await them.waiting("ada", "read", "secret/data/db", vault_api=True)
     assert set(held) == {"token", "accessor", "ttl", "creation_time", "creation_path"}
+
+
+async def test_request_that_never_waits_is_rejected_before_its_mfa_code_is_asked_for() -> None:
+    them = await team()
+    await them.phone("ada")
+    await them.policy("ada", rule(f'mfa_methods = ["phone"]\n{control_group()}'))
+    with pytest.raises(FailedPrecondition, match="requires approval"):
+        await them.ask("ada", "read", "secret/data/db", never_waits=True)
+    assert (await them.node.ask("list", "sys/control-group/pending"))["keys"] == []
