@@ -151,6 +151,8 @@ async def _explain(ctx: HandlerContext, tree: StorageView) -> Response:
     stored.waiting.check_not_denied()
     if stored.waiting.approvals:
         raise FailedPrecondition("the reason cannot change, because the request already has an approval")
+    if await stored.txn.feature_level() < FeatureLevel.V0_10:  # the previous release would drop it
+        return Response(warnings=("the reason was not stored, because the cluster's upgrade is not finished",))
     stored.save(msgspec.structs.replace(stored.waiting, reason=_parse_reason(ctx)))
     return Response()
 

@@ -31,6 +31,7 @@ from holdfast.core.wrapping import store
 from holdfast.core.wrapping.store import Wrapped
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.decoding import decode_record
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 
@@ -208,6 +209,13 @@ async def defer(
             " with `holdfast read`, and unwrap the response once it is approved",
             details={"ask": "by path"},
         )
+    if await txn.feature_level() < FeatureLevel.V0_10:  # the previous release would drop both
+        secret = None
+        if request.precondition is not None:
+            raise FailedPrecondition(
+                "the precondition cannot wait for approval yet: compare the object yourself, and write without one",
+                details={"precondition": "unchecked"},
+            )
     waiting = PendingRequest(
         operation=request.operation,
         path=request.path,

@@ -55,6 +55,7 @@ WITHOUT_SAMPLE = {
     "cubbyhole/response",  # a cubbyhole ends with its token, which then cannot list it
     "cubbyhole/{path...}",
     "leasing/gone",  # a plugin for tests
+    "sys/control-group/own",  # the reader has no entity
     "sys/join-node",  # the objects of these lists do not end
     "sys/notifications/subscriptions",
     "sys/plugins/catalog/{kind}",

@@ -4,8 +4,11 @@ from typing import Any
 
 import pytest
 from support.node.approvers import SECRET, People, control_group, people, rule
+from support.node.feature_levels import set_level
 
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.core.request import Precondition
+from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.storage.feature_level import FeatureLevel
 
 EVERYTHING = '"read", "create", "update", "patch", "delete"'
 APPROVER = 'path "sys/control-group/*" { capabilities = ["update", "list"] }\n'
@@ -148,3 +151,25 @@ async def test_request_that_never_waits_is_rejected_before_its_mfa_code_is_asked
     with pytest.raises(FailedPrecondition, match="requires approval"):
         await them.ask("ada", "read", "secret/data/db", never_waits=True)
     assert (await them.node.ask("list", "sys/control-group/pending"))["keys"] == []
+
+
+async def test_denial_deletes_the_request_while_the_previous_release_could_run_it() -> None:
+    them = await team()
+    await set_level(them.node, FeatureLevel.V0_9)
+    accessor = await hold(them)
+    await call(them, "ada", "own/reason", accessor, reason="rotation")
+    assert (await call(them, "bob", "request", accessor))["reason"] == ""
+    await call(them, "bob", "deny", accessor)
+    with pytest.raises(InvalidArgument, match="no pending request"):
+        await them.approve("cid", accessor)
+
+
+async def test_precondition_waits_with_its_request() -> None:
+    them = await team()
+    await them.policy("ada", rule(control_group(), "auth/userpass/users/*"))
+    path = "auth/userpass/users/eve"
+    held = await them.waiting("ada", "update", path, {"password": "x"}, precondition=Precondition(path=path))
+    await them.approve("bob", held["accessor"])
+    await them.node.ask("update", path, {"password": "y"})
+    with pytest.raises(Conflict, match="already exists"):
+        await call(them, "ada", "own/complete", held["accessor"])
