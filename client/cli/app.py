@@ -88,8 +88,11 @@ class App(Target):
         with self.client() as client:
             client.logical.delete(path, data)
 
-    def quiet_client(self, **overrides: Any) -> Client:
-        """Return a client that does not print warnings, for commands that send many requests."""
+    def quiet_client(self, make: Callable[[ClientConfig], QuietClient] | None = None, /, **overrides: Any) -> Client:
+        """Return a client that does not print warnings, for commands that send many requests.
+
+        make: creates the `QuietClient`, if that needs further arguments.
+        """
         from holdfast.client.cli.requests.command_client import QuietClient
 
         if self.replaces_responses:
@@ -97,7 +100,7 @@ class App(Target):
                 "this command sends many requests, so it does not support -output-curl-string, -output-policy or"
                 " -wrap-ttl."
             )
-        return self._create_client(QuietClient, overrides)
+        return self._create_client(make or QuietClient, overrides)
 
     @property
     def replaces_responses(self) -> bool:
