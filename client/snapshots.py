@@ -61,6 +61,8 @@ class RestoredState:
     """Where the replaced state is, and how to return to it; empty if no safety copy was saved."""
     warnings: tuple[str, ...] = ()
     """What the operator must know about the restored data."""
+    kept_count: int = 0
+    """The number of removals and revocations since the snapshot that stay in effect."""
 
 
 @dataclass(frozen=True)
@@ -170,13 +172,15 @@ class Snapshots:
         force: bool = False,
         drill: bool = False,
         skip_safety_copy: bool = False,
+        revive: bool = False,
         progress: Progress = _no_progress,
     ) -> RestoredState:
         """Replace the state of the whole cluster with a snapshot. All later writes are lost on every node.
 
         The file is verified first, both locally and by the node. `force` allows a snapshot whose keys differ from the
         cluster's, which seals all nodes. `drill` puts the cluster into a drill, in which it does not act as production.
-        The leader first saves a safety copy of the current state, unless `skip_safety_copy` is set.
+        The leader first saves a safety copy of the current state, unless `skip_safety_copy` is set. People who were
+        removed since the snapshot stay removed, and revoked credentials stay revoked, unless `revive` is set.
 
         Raises LocalError for a damaged file, FailedPrecondition if the keys differ, and OutcomeUnknown, besides the
         errors of any call.
@@ -184,7 +188,7 @@ class Snapshots:
             client.snapshots.restore("holdfast.hfsnap")
         """
         inspect(Path(path))
-        chosen = pb.RestoreOptions(force=force, skip_safety_copy=skip_safety_copy)
+        chosen = pb.RestoreOptions(force=force, skip_safety_copy=skip_safety_copy, revive=revive)
         return self._send_file(Path(path), chosen, drill=drill, progress=progress)
 
     def load(self, path: str | Path, *, progress: Progress = _no_progress) -> str:
@@ -264,6 +268,7 @@ class Snapshots:
             done.drill,
             done.safety_copy,
             tuple(done.warnings),
+            done.kept_count,
         )
 
     def _attempts(self, call: Call[Any], attempt: Callable[[str, tuple[tuple[str, str], ...]], Any]) -> Any:

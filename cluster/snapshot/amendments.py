@@ -1,10 +1,10 @@
-"""Changes that are restored together with a snapshot, because they describe external systems.
+"""Changes that are restored together with a snapshot, because they describe external systems or end access.
 
 See `core/recovery/restore`.
 """
 
 import heapq
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,12 +20,22 @@ UNCOMPARED_KEY = cluster_key("uncompared")
 the leader may lack the snapshot's keys."""
 
 
+class Kept(NamedTuple):
+    """A person's removal or a revocation that a snapshot lacks, and that its restore keeps."""
+
+    path: str
+    """The API path, from the root namespace."""
+    kind: str
+    detail: str
+
+
 class Amendments(NamedTuple):
     """The result of comparing a snapshot with the current state."""
 
     records: Mapping[bytes, bytes | None]
     """Encrypted records by key; None deletes."""
     is_complete: bool
+    kept: Sequence[Kept] = ()
 
 
 class Restoring(NamedTuple):
@@ -41,6 +51,8 @@ class Restoring(NamedTuple):
     """That of the replaced state."""
     may_be_ahead: bool
     """Whether the snapshot may have writes that never reached this cluster's log, or that the log has lost."""
+    revives: bool
+    """Whether the removals and revocations since the snapshot are undone too."""
 
 
 Compare = Callable[[Restoring, Keyring, Barrier | None], Awaitable[Amendments]]

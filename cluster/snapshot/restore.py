@@ -63,6 +63,13 @@ _DATA_BEFORE_COPY = (
     " restored. That data can be much older than the snapshot. If you have a recent snapshot of the primary, restore"
     " that one instead."
 )
+_UNKNOWN_ENDINGS = (
+    "This cluster cannot know {which} the removals and revocations since the snapshot, because {reason}. A person who"
+    " was removed since can log in, and a credential that was revoked since works: find them in the audit log, and"
+    " remove or revoke them again."
+)
+_UNRELATED = _UNKNOWN_ENDINGS.format(which="of", reason="it is new, or its data has other keys")
+_DAMAGED = _UNKNOWN_ENDINGS.format(which="all", reason="a part of its data could not be compared")
 
 _log = structlog.stdlib.get_logger(__name__)
 
@@ -80,6 +87,8 @@ class Restored(msgspec.Struct, frozen=True):
     safety_copy: str = ""
     """Where the replaced data is, and how to return to it; empty if no copy was saved."""
     warnings: tuple[str, ...] = ()
+    kept_count: int = 0
+    """The number of removals and revocations since the snapshot that stay in effect."""
 
 
 class Head(msgspec.Struct, frozen=True):
@@ -145,13 +154,21 @@ class Restorer:
         self._lock = asyncio.Lock()
 
     async def restore(
-        self, sha256: bytes, *, holder: str, force: bool, drill: bool = False, skip_safety_copy: bool = False
+        self,
+        sha256: bytes,
+        *,
+        holder: str,
+        force: bool,
+        drill: bool = False,
+        skip_safety_copy: bool = False,
+        revive: bool = False,
     ) -> Restored:
         """Replace the cluster's state with the snapshot file that has this SHA-256.
 
         holder: the id of the node that has the file.
         force: restore the file even if its keys differ from the cluster's.
         drill: put the cluster into a drill.
+        revive: also undo the removals and revocations since the snapshot.
 
         Raises FailedPrecondition if the keys do not match, Unavailable if no majority can unpack the file, NotLeader or
         Conflict; nothing was changed in these cases. May also raise OutcomeUnknown.
@@ -160,11 +177,7 @@ class Restorer:
             raise Conflict("a restore is in progress: wait until it is done, and check its outcome")
         async with self._lock:
             self._check_writes()  # fail before the file is distributed
-            await self._distribution.fetch(sha256, [holder])
-            head = await self._distribution.work(lambda: read_head(self._distribution.spool.path(sha256)))
-            if head.unfinished_copy is not None:
-                spool = self._distribution.spool
-                sha256 = await self._distribution.work(partial(_roll_back_copy, spool, sha256, head.unfinished_copy))
+            sha256, head = await self._fetch(sha256, [holder])
             plan = await self._plan(head, force=force)
             if plan.merge:
                 await self._check_decryptable(sha256, head)
@@ -180,7 +193,8 @@ class Restorer:
                     staged = await self._stage(sha256, head, plan, staged.members)
                 restoration = self._restoration(staged.sha256, head, plan, checked_at)
                 restoration = with_copy_records(restoration, self._raft.state, head.seal, drill=drill)
-                restoration = await self._amend(restoration, head)
+                amendments, warnings = await self._compare_with(restoration, head, revive=revive)
+                restoration = await self._amend(restoration, head, amendments)
                 if restoration.sha256 != staged.sha256:
                     staged = await self._distribute(restoration.sha256, staged.members)
                 index, safety_copy = await self._append(restoration, head, skip_safety_copy=skip_safety_copy)
@@ -192,8 +206,25 @@ class Restorer:
                 unprepared=tuple(member for member in self._distribution.others() if member not in staged.members),
                 drill=in_drill(self._raft.state),
                 safety_copy=safety_copy,
-                warnings=() if head.unfinished_copy is None else (_DATA_BEFORE_COPY,),
+                warnings=warnings if head.unfinished_copy is None else (_DATA_BEFORE_COPY, *warnings),
+                kept_count=len(amendments.kept),
             )
+
+    async def preview(self, sha256: bytes) -> tuple[Amendments, tuple[str, ...]]:
+        """Return what the restore of a file at any member would keep, and its warnings. Writes continue meanwhile."""
+        sha256, head = await self._fetch(sha256, self._distribution.others())
+        plan = await self._plan(head, force=True)
+        restoration = Restoration(await self._merge(sha256, head, plan), plan.replace_keys, ())
+        return await self._compare_with(restoration, head, revive=False)
+
+    async def _fetch(self, sha256: bytes, holders: Sequence[str]) -> tuple[bytes, Head]:
+        """Fetch a file, and return the SHA-256 of the state that it stands for."""
+        spool = self._distribution.spool
+        await self._distribution.fetch(sha256, holders)
+        head = await self._distribution.work(partial(read_head, spool.path(sha256)))
+        if head.unfinished_copy is not None:
+            sha256 = await self._distribution.work(partial(_roll_back_copy, spool, sha256, head.unfinished_copy))
+        return sha256, head
 
     async def _check_decryptable(self, sha256: bytes, head: Head) -> None:
         """Raise FailedPrecondition if another cluster's snapshot needs a retained keyring that this one cannot open.
@@ -218,12 +249,14 @@ class Restorer:
             )
 
     async def _stage(self, sha256: bytes, head: Head, plan: _Plan, members: Sequence[str]) -> _Staged:
-        """Distribute the file, with this cluster's own records if the plan merges them."""
-        if plan.merge:
-            own = merge.own_records(self._raft.state, self._seal.barrier)
-            spool = self._distribution.spool
-            sha256 = await self._distribution.work(partial(merge.merge, spool, sha256, head.metadata, own))
-        return await self._distribute(sha256, members)
+        return await self._distribute(await self._merge(sha256, head, plan), members)
+
+    async def _merge(self, sha256: bytes, head: Head, plan: _Plan) -> bytes:
+        """Return the SHA-256 of the file with this cluster's own records, if the plan merges them."""
+        if not plan.merge:
+            return sha256
+        own = merge.own_records(self._raft.state, self._seal.barrier)
+        return await self._distribution.work(partial(merge.merge, self._distribution.spool, sha256, head.metadata, own))
 
     def _restoration(self, sha256: bytes, head: Head, plan: _Plan, unchanged: tuple[Precondition, ...]) -> Restoration:
         restoration = Restoration(sha256, plan.replace_keys, unchanged)
@@ -233,26 +266,35 @@ class Restorer:
             return msgspec.structs.replace(restoration, overrides=plan.retained, format=FORMAT_WITH_OVERRIDES)
         return restoration
 
-    async def _amend(self, restoration: Restoration, head: Head) -> Restoration:
-        """Return a restore with a new ID that keeps what is known about external systems, or records that it cannot."""
+    async def _compare_with(
+        self, restoration: Restoration, head: Head, *, revive: bool
+    ) -> tuple[Amendments, tuple[str, ...]]:
+        """Compare a snapshot with the current state. Also return a warning if access may come back unnoticed."""
+        if self._compare is None:
+            return Amendments({}, is_complete=False), ()
+        if (keyring := self._open_related_keyring(head)) is None:
+            return Amendments({}, is_complete=False), (_UNRELATED,)
+        state = self._raft.state
+        with closing(keyring):
+            restoring = Restoring(
+                path=self._distribution.spool.path(restoration.sha256),
+                metadata=head.metadata,
+                restore_id=restore_id.restore_put(state.applied.digest, restoration.sha256).value,
+                revision=state.applied.index + state.ahead,
+                may_be_ahead=self._may_be_ahead(head),
+                revives=revive,
+            )
+            barrier = None if restoration.replace_keys else self._seal.barrier
+            amendments = await self._compare(restoring, keyring, barrier)
+        return amendments, () if amendments.is_complete else (_DAMAGED,)
+
+    async def _amend(self, restoration: Restoration, head: Head, amendments: Amendments) -> Restoration:
+        """Return a restore with a new ID that keeps the result of the comparison, or records that it is incomplete."""
         if self._compare is None:
             return restoration
         state = self._raft.state
         spool = self._distribution.spool
-        identity = restore_id.restore_put(state.applied.digest, restoration.sha256)
-        amendments = Amendments({}, is_complete=False)
-        if (keyring := self._open_related_keyring(head)) is not None:
-            with closing(keyring):
-                barrier = None if restoration.replace_keys else self._seal.barrier
-                restoring = Restoring(
-                    path=spool.path(restoration.sha256),
-                    metadata=head.metadata,
-                    restore_id=identity.value,
-                    revision=state.applied.index + state.ahead,
-                    may_be_ahead=self._may_be_ahead(head),
-                )
-                amendments = await self._compare(restoring, keyring, barrier)
-        markers = [identity]
+        markers = [restore_id.restore_put(state.applied.digest, restoration.sha256)]
         if not amendments.is_complete or state.get(UNCOMPARED_KEY) is not None:
             _log.warning("restore_not_compared")
             markers.append(Put(UNCOMPARED_KEY, head.metadata.created.encode()))

@@ -1,16 +1,34 @@
-"""Revokes the tokens that a restore revived (`core/recovery/merge/DESIGN.md`)."""
+"""Revokes the tokens that a snapshot revives (`core/recovery/restore/DESIGN.md`)."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 
+import msgspec
+
+from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
-from holdfast.core.tokens import revoked_prefixes, store
+from holdfast.core.plugin.names import paced, scan
+from holdfast.core.tokens import global_store, revoked_prefixes, store
+
+_SPARED = "~spared/"
+"""Precedes, in a changed object, the hash of a descendant that outlived the token. It is not a path of the store."""
 
 
 async def _split(histories: Histories) -> AsyncIterator[ChangedObject]:
     for path in filter(histories.is_deleted, histories.changed):
         token_hash = path.removeprefix("id/")
         if entry := await store.entry_at(histories.serving, token_hash):
-            yield ChangedObject(name=token_hash, path=f"accessors/{entry.accessor}", records={path: None})
+            spared = {_SPARED + child: b"" async for child in _find_spared(histories, token_hash)}
+            yield ChangedObject(name=token_hash, path=f"accessors/{entry.accessor}", records={path: None, **spared})
+
+
+async def _find_spared(histories: Histories, token_hash: str) -> AsyncIterator[str]:
+    """Yield the descendants that were made orphans. Those that ended with the token are deleted too."""
+    async for child in scan(histories.serving, f"child/{token_hash}"):
+        if histories.is_deleted(f"id/{child}"):
+            async for descendant in _find_spared(histories, child):
+                yield descendant
+        else:
+            yield child
 
 
 async def _merge(merge: Merge) -> None:
@@ -19,18 +37,37 @@ async def _merge(merge: Merge) -> None:
         return
     if (await revoked_prefixes.load(merge.serving)).covers(entry):  # its record only awaits the cleanup
         return
-    if await _authorizes_caller(merge):
+    spared = {path.removeprefix(_SPARED) for path in merge.changed if path.startswith(_SPARED)}
+    effect = "its orphaned descendants stay valid" if spared else "any child tokens end with it"
+    if await _authorizes_caller(merge, spared):
         merge.propose(Step.MANUAL, "it was revoked, but this request depends on it: use another token")
-    elif merge.propose(Step.RETIRE, f"the token from {entry.path} was revoked"):
-        await store.revoke(merge.serving, store.AuthenticatedToken(merge.name, entry))
+    elif merge.propose(Step.RETIRE, f"the token from {entry.path} was revoked; {effect}"):
+        async for descendant in paced(sorted(spared)):
+            await _detach(merge.serving, descendant)
+        revoke = global_store.revoke if global_store.is_global(entry.accessor) else store.revoke
+        await revoke(merge.serving, store.AuthenticatedToken(merge.name, entry))
 
 
-async def _authorizes_caller(merge: Merge) -> bool:
+async def _detach(view: StorageView, token_hash: str) -> None:
+    if (entry := await store.entry_at(view, token_hash)) is not None and not entry.orphan:
+        view.delete(f"child/{entry.parent}/{token_hash}")
+        orphan = msgspec.structs.replace(entry, parent="", orphan=True)
+        store.store(view, store.AuthenticatedToken(token_hash, entry), orphan)
+
+
+async def _authorizes_caller(merge: Merge, spared: Collection[str]) -> bool:
     token_hash = merge.context.caller
     while token_hash and token_hash != merge.name:
         entry = await store.entry_at(merge.serving, token_hash)
-        token_hash = "" if entry is None or entry.orphan else entry.parent
+        token_hash = "" if entry is None or entry.orphan or token_hash in spared else entry.parent
     return bool(token_hash)
+
+
+async def list_auth_methods(view: StorageView, token_hash: str) -> set[str]:
+    """Return the UUIDs of the auth methods that a token and its ancestors come from."""
+    entry = await store.entry_at(view, token_hash)
+    chain = () if entry is None else (entry, *await store.load_ancestors(view, entry))
+    return {one.mount for one in chain if one.mount}
 
 
 TOKENS = MergeRule(kind="token", owned=("id/",), split=_split, merge=_merge, after_failover=False)

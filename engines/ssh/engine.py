@@ -134,7 +134,7 @@ class SshEngine:
 
     type = "ssh"
     layout = Layout(ObjectKind("role", "roles/"), ObjectKind("configuration", "zeroaddress", "config/zeroaddress"))
-    merge_rules = MERGE_RULES
+    merge_rules = (*MERGE_RULES, passwords.USED_PASSWORDS)
     help = "SSH certificates and one-time passwords, compatible with Vault's SSH engine."
     presentation = EnginePresentation(
         response_fields=(

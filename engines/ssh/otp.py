@@ -6,7 +6,7 @@ otp/<hash>   the password's user and server (`Password`), stored until it is use
 import hashlib
 import ipaddress
 import uuid
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from typing import Annotated, Any
 
 import msgspec
@@ -25,6 +25,8 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.plugin.declared import Written, parameters, updated
 from holdfast.core.plugin.forms import Networks, contained
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.records import find
 from holdfast.engines.ssh import zero_address
 from holdfast.engines.ssh.role import CA_ROLE_FIELDS, CommaList, allows_all, check_literals
 from holdfast.proto.errors import InvalidArgument
@@ -158,3 +160,19 @@ def address(text: str) -> str:
 
 def _path(key: str) -> str:
     return f"otp/{hashlib.sha256(key.encode(errors='surrogatepass')).hexdigest()}"
+
+
+async def _split_used(histories: Histories) -> AsyncIterator[ChangedObject]:
+    for path in filter(histories.is_deleted, histories.changed):
+        if otp := await find(histories.serving, path, Password):
+            yield ChangedObject(name=path, path=f"creds/{otp.role_name}", records={path: None})
+
+
+async def _delete_used(merge: Merge) -> None:
+    otp = await find(merge.serving, merge.name, Password)
+    if otp and merge.propose(Step.RETIRE, f"the one-time password for {otp.username}@{otp.ip} was used, or has ended"):
+        merge.serving.delete(merge.name)
+
+
+USED_PASSWORDS = MergeRule(kind="otp", owned=("otp/",), split=_split_used, merge=_delete_used, after_failover=False)
+"""Deletes the passwords that a snapshot revives."""

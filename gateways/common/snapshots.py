@@ -65,6 +65,7 @@ class SnapshotStreams:
         force: bool,
         drill: bool = False,
         skip_safety_copy: bool = False,
+        revive: bool = False,
     ) -> Response:
         """Receive a snapshot and have the leader restore it. request: identifies the caller."""
         path = FORCE_PATH if force else SNAPSHOT_PATH
@@ -72,13 +73,8 @@ class SnapshotStreams:
         async with self._allowed(restore_request, asks=False):
             pass  # the leader authorizes the restore, with MFA; this check protects the local disk
         sha256 = await self._receive_file(parts)
-        data: dict[str, object] = {
-            "sha256": sha256.hex(),
-            "holder": self._node_id,
-            **({"drill": True} if drill else {}),
-        }
-        if skip_safety_copy:
-            data["skip_safety_copy"] = True
+        options = {"drill": drill, "skip_safety_copy": skip_safety_copy, "revive": revive}
+        data = {"sha256": sha256.hex(), "holder": self._node_id, **{name: True for name in options if options[name]}}
         response = await self._handle(msgspec.structs.replace(restore_request, data=data))
         if response.wrap_info is not None:
             raise ApprovalRequired(response)

@@ -62,7 +62,12 @@ class SnapshotService:
         drill = options.HasField("drill_options")
         chosen = options.drill_options if drill else options.options
         done = await self._streams.restore(
-            request, _parts(messages), force=chosen.force, drill=drill, skip_safety_copy=chosen.skip_safety_copy
+            request,
+            _parts(messages),
+            force=chosen.force,
+            drill=drill,
+            skip_safety_copy=chosen.skip_safety_copy,
+            revive=chosen.revive,
         )
         return to_message(pb.RestoreSnapshotResponse, done.data or {})
 

@@ -51,6 +51,7 @@ async def serve_snapshot(
             force=path == FORCE_PATH,
             drill=query_flag(query, "drill"),
             skip_safety_copy=query_flag(query, "skip_safety_copy"),
+            revive=query_flag(query, "revive"),
         )
         response = NO_CONTENT
         if restored.warnings:

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n holdfast/proto/v1/snapshot.proto\x12\x0bholdfast.v1\")\n\x13SaveSnapshotRequest\x12\x12\n\nformat_max\x18\x01 \x01(\r\"\x86\x01\n\x14SaveSnapshotResponse\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\r\n\x05\x63heck\x18\x03 \x01(\r\x12\x16\n\x0e\x65xpected_bytes\x18\x04 \x01(\x04\x12)\n\x05saved\x18\x05 \x01(\x0b\x32\x1a.holdfast.v1.SavedSnapshot\"[\n\rSavedSnapshot\x12\x0c\n\x04size\x18\x01 \x01(\x04\x12\x0e\n\x06sha256\x18\x02 \x01(\x0c\x12\r\n\x05index\x18\x03 \x01(\x04\x12\x0c\n\x04term\x18\x04 \x01(\x04\x12\x0f\n\x07node_id\x18\x05 \x01(\t\"\xb0\x01\n\x16RestoreSnapshotRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1b.holdfast.v1.RestoreOptionsH\x00\x12(\n\x04\x64\x61ta\x18\x02 \x01(\x0b\x32\x18.holdfast.v1.RestorePartH\x00\x12\x34\n\rdrill_options\x18\x03 \x01(\x0b\x32\x1b.holdfast.v1.RestoreOptionsH\x00\x42\x06\n\x04part\"9\n\x0eRestoreOptions\x12\r\n\x05\x66orce\x18\x01 \x01(\x08\x12\x18\n\x10skip_safety_copy\x18\x02 \x01(\x08\":\n\x0bRestorePart\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\r\n\x05\x63heck\x18\x03 \x01(\r\"\xb3\x01\n\x17RestoreSnapshotResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x16\n\x0esnapshot_index\x18\x02 \x01(\x04\x12\x15\n\rkeys_replaced\x18\x03 \x01(\x08\x12\x10\n\x08prepared\x18\x04 \x03(\t\x12\x12\n\nunprepared\x18\x05 \x03(\t\x12\r\n\x05\x64rill\x18\n \x01(\x08\x12\x13\n\x0bsafety_copy\x18\x06 \x01(\t\x12\x10\n\x08warnings\x18\x0b \x03(\t\"=\n\x13LoadSnapshotRequest\x12&\n\x04\x64\x61ta\x18\x01 \x01(\x0b\x32\x18.holdfast.v1.RestorePart\"+\n\x14LoadSnapshotResponse\x12\x13\n\x0bsnapshot_id\x18\x01 \x01(\t\"\x16\n\x14ListSnapshotsRequest\"W\n\x15ListSnapshotsResponse\x12.\n\tsnapshots\x18\x01 \x03(\x0b\x32\x1b.holdfast.v1.StoredSnapshot\x12\x0e\n\x06target\x18\x02 \x01(\t\"L\n\x0eStoredSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04size\x18\x02 \x01(\x04\x12\x0f\n\x07\x63reated\x18\x03 \x01(\x04\x12\r\n\x05index\x18\x04 \x01(\x04\x32\xf7\x02\n\x0fSnapshotService\x12U\n\x0cSaveSnapshot\x12 .holdfast.v1.SaveSnapshotRequest\x1a!.holdfast.v1.SaveSnapshotResponse0\x01\x12^\n\x0fRestoreSnapshot\x12#.holdfast.v1.RestoreSnapshotRequest\x1a$.holdfast.v1.RestoreSnapshotResponse(\x01\x12U\n\x0cLoadSnapshot\x12 .holdfast.v1.LoadSnapshotRequest\x1a!.holdfast.v1.LoadSnapshotResponse(\x01\x12V\n\rListSnapshots\x12!.holdfast.v1.ListSnapshotsRequest\x1a\".holdfast.v1.ListSnapshotsResponseB(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n holdfast/proto/v1/snapshot.proto\x12\x0bholdfast.v1\")\n\x13SaveSnapshotRequest\x12\x12\n\nformat_max\x18\x01 \x01(\r\"\x86\x01\n\x14SaveSnapshotResponse\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\r\n\x05\x63heck\x18\x03 \x01(\r\x12\x16\n\x0e\x65xpected_bytes\x18\x04 \x01(\x04\x12)\n\x05saved\x18\x05 \x01(\x0b\x32\x1a.holdfast.v1.SavedSnapshot\"[\n\rSavedSnapshot\x12\x0c\n\x04size\x18\x01 \x01(\x04\x12\x0e\n\x06sha256\x18\x02 \x01(\x0c\x12\r\n\x05index\x18\x03 \x01(\x04\x12\x0c\n\x04term\x18\x04 \x01(\x04\x12\x0f\n\x07node_id\x18\x05 \x01(\t\"\xb0\x01\n\x16RestoreSnapshotRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1b.holdfast.v1.RestoreOptionsH\x00\x12(\n\x04\x64\x61ta\x18\x02 \x01(\x0b\x32\x18.holdfast.v1.RestorePartH\x00\x12\x34\n\rdrill_options\x18\x03 \x01(\x0b\x32\x1b.holdfast.v1.RestoreOptionsH\x00\x42\x06\n\x04part\"I\n\x0eRestoreOptions\x12\r\n\x05\x66orce\x18\x01 \x01(\x08\x12\x18\n\x10skip_safety_copy\x18\x02 \x01(\x08\x12\x0e\n\x06revive\x18\x03 \x01(\x08\":\n\x0bRestorePart\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\r\n\x05\x63heck\x18\x03 \x01(\r\"\xc7\x01\n\x17RestoreSnapshotResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x16\n\x0esnapshot_index\x18\x02 \x01(\x04\x12\x15\n\rkeys_replaced\x18\x03 \x01(\x08\x12\x10\n\x08prepared\x18\x04 \x03(\t\x12\x12\n\nunprepared\x18\x05 \x03(\t\x12\r\n\x05\x64rill\x18\n \x01(\x08\x12\x13\n\x0bsafety_copy\x18\x06 \x01(\t\x12\x10\n\x08warnings\x18\x0b \x03(\t\x12\x12\n\nkept_count\x18\x0c \x01(\r\"=\n\x13LoadSnapshotRequest\x12&\n\x04\x64\x61ta\x18\x01 \x01(\x0b\x32\x18.holdfast.v1.RestorePart\"+\n\x14LoadSnapshotResponse\x12\x13\n\x0bsnapshot_id\x18\x01 \x01(\t\"\x16\n\x14ListSnapshotsRequest\"W\n\x15ListSnapshotsResponse\x12.\n\tsnapshots\x18\x01 \x03(\x0b\x32\x1b.holdfast.v1.StoredSnapshot\x12\x0e\n\x06target\x18\x02 \x01(\t\"L\n\x0eStoredSnapshot\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04size\x18\x02 \x01(\x04\x12\x0f\n\x07\x63reated\x18\x03 \x01(\x04\x12\r\n\x05index\x18\x04 \x01(\x04\x32\xf7\x02\n\x0fSnapshotService\x12U\n\x0cSaveSnapshot\x12 .holdfast.v1.SaveSnapshotRequest\x1a!.holdfast.v1.SaveSnapshotResponse0\x01\x12^\n\x0fRestoreSnapshot\x12#.holdfast.v1.RestoreSnapshotRequest\x1a$.holdfast.v1.RestoreSnapshotResponse(\x01\x12U\n\x0cLoadSnapshot\x12 .holdfast.v1.LoadSnapshotRequest\x1a!.holdfast.v1.LoadSnapshotResponse(\x01\x12V\n\rListSnapshots\x12!.holdfast.v1.ListSnapshotsRequest\x1a\".holdfast.v1.ListSnapshotsResponseB(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,21 +41,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RESTORESNAPSHOTREQUEST']._serialized_start=323
   _globals['_RESTORESNAPSHOTREQUEST']._serialized_end=499
   _globals['_RESTOREOPTIONS']._serialized_start=501
-  _globals['_RESTOREOPTIONS']._serialized_end=558
-  _globals['_RESTOREPART']._serialized_start=560
-  _globals['_RESTOREPART']._serialized_end=618
-  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_start=621
-  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_end=800
-  _globals['_LOADSNAPSHOTREQUEST']._serialized_start=802
-  _globals['_LOADSNAPSHOTREQUEST']._serialized_end=863
-  _globals['_LOADSNAPSHOTRESPONSE']._serialized_start=865
-  _globals['_LOADSNAPSHOTRESPONSE']._serialized_end=908
-  _globals['_LISTSNAPSHOTSREQUEST']._serialized_start=910
-  _globals['_LISTSNAPSHOTSREQUEST']._serialized_end=932
-  _globals['_LISTSNAPSHOTSRESPONSE']._serialized_start=934
-  _globals['_LISTSNAPSHOTSRESPONSE']._serialized_end=1021
-  _globals['_STOREDSNAPSHOT']._serialized_start=1023
-  _globals['_STOREDSNAPSHOT']._serialized_end=1099
-  _globals['_SNAPSHOTSERVICE']._serialized_start=1102
-  _globals['_SNAPSHOTSERVICE']._serialized_end=1477
+  _globals['_RESTOREOPTIONS']._serialized_end=574
+  _globals['_RESTOREPART']._serialized_start=576
+  _globals['_RESTOREPART']._serialized_end=634
+  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_start=637
+  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_end=836
+  _globals['_LOADSNAPSHOTREQUEST']._serialized_start=838
+  _globals['_LOADSNAPSHOTREQUEST']._serialized_end=899
+  _globals['_LOADSNAPSHOTRESPONSE']._serialized_start=901
+  _globals['_LOADSNAPSHOTRESPONSE']._serialized_end=944
+  _globals['_LISTSNAPSHOTSREQUEST']._serialized_start=946
+  _globals['_LISTSNAPSHOTSREQUEST']._serialized_end=968
+  _globals['_LISTSNAPSHOTSRESPONSE']._serialized_start=970
+  _globals['_LISTSNAPSHOTSRESPONSE']._serialized_end=1057
+  _globals['_STOREDSNAPSHOT']._serialized_start=1059
+  _globals['_STOREDSNAPSHOT']._serialized_end=1135
+  _globals['_SNAPSHOTSERVICE']._serialized_start=1138
+  _globals['_SNAPSHOTSERVICE']._serialized_end=1513
 # @@protoc_insertion_point(module_scope)

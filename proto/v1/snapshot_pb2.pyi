@@ -146,21 +146,25 @@ class RestoreOptions(_message.Message):
 
     FORCE_FIELD_NUMBER: _builtins.int
     SKIP_SAFETY_COPY_FIELD_NUMBER: _builtins.int
+    REVIVE_FIELD_NUMBER: _builtins.int
     force: _builtins.bool
     """Restore even if the snapshot's keys differ from the cluster's. Its seal and keyring then replace the current ones,
     and every node is sealed.
     """
     skip_safety_copy: _builtins.bool
     """Do not save a safety copy of the replaced state on the leader first."""
+    revive: _builtins.bool
+    """Also undo the removals of people and the revocations since the snapshot."""
     def __init__(
         self,
         *,
         force: _builtins.bool = ...,
         skip_safety_copy: _builtins.bool = ...,
+        revive: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "skip_safety_copy", b"skip_safety_copy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "revive", b"revive", "skip_safety_copy", b"skip_safety_copy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -204,6 +208,7 @@ class RestoreSnapshotResponse(_message.Message):
     DRILL_FIELD_NUMBER: _builtins.int
     SAFETY_COPY_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    KEPT_COUNT_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """The log index of the restore. All earlier writes were replaced."""
     snapshot_index: _builtins.int
@@ -214,6 +219,8 @@ class RestoreSnapshotResponse(_message.Message):
     """Whether the cluster is now in a drill."""
     safety_copy: _builtins.str
     """Where the replaced state is, and how to return to it; empty if no safety copy was saved."""
+    kept_count: _builtins.int
+    """The number of removals and revocations since the snapshot that stay in effect."""
     @_builtins.property
     def prepared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The members that had, and did not have, the snapshot when the restore was logged. The latter fetch it
@@ -237,10 +244,11 @@ class RestoreSnapshotResponse(_message.Message):
         drill: _builtins.bool = ...,
         safety_copy: _builtins.str = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        kept_count: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["drill", b"drill", "index", b"index", "keys_replaced", b"keys_replaced", "prepared", b"prepared", "safety_copy", b"safety_copy", "snapshot_index", b"snapshot_index", "unprepared", b"unprepared", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["drill", b"drill", "index", b"index", "kept_count", b"kept_count", "keys_replaced", b"keys_replaced", "prepared", b"prepared", "safety_copy", b"safety_copy", "snapshot_index", b"snapshot_index", "unprepared", b"unprepared", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -46,12 +46,13 @@ class SnapshotComparer:
             ),
             restore=Lineage(branch=restoring.restore_id, compared_at=restoring.revision),
             may_be_ahead=restoring.may_be_ahead,
+            revives=restoring.revives,
             now=self._runtime.now(),
             random_bytes=self._runtime.random_bytes,
         )
         await comparison.run()
+        plaintexts = {encrypting.physical(name): value async for name, value in paced(comparison.writes.items())}
         records = {}
-        async for name, value in paced(comparison.writes.items()):
-            key = encrypting.physical(name)
+        async for key, value in paced((plaintexts | comparison.amended.records).items()):
             records[key] = None if value is None else encrypting.encrypt(key, value)
-        return Amendments(records, comparison.is_complete)
+        return Amendments(records, comparison.is_complete, comparison.amended.kept)

@@ -32,8 +32,18 @@ _RESTORE = {
     ),
     "holder": Text("The id of the node that received the snapshot file.", required=True),
     "drill": Boolean("Put the cluster into a drill, in which it does not act as production.", default=False),
+    "revive": Boolean("Also undo the removals of people and the revocations since the snapshot.", default=False),
     **SKIP,
 }
+_PREVIEW = {
+    "snapshot": Text(
+        "The snapshot_id from sys/storage/raft/snapshot-load.",
+        required=True,
+        pattern="[0-9a-f]{64}",
+        rule="64 hexadecimal digits",
+    )
+}
+_PREVIEWED_MAX = 1000
 
 
 class SnapshotPaths:
@@ -81,7 +91,7 @@ class SnapshotPaths:
             ),
             sys_mount(
                 "storage/raft/snapshot-load",
-                "Uploads a snapshot for sys/kv/restore.",
+                "Uploads a snapshot for sys/kv/restore, or for a preview.",
                 PathSpec(
                     "",
                     {
@@ -90,6 +100,17 @@ class SnapshotPaths:
                         )
                     },
                     "Stores a snapshot for an hour, without restoring it. sys/kv/restore can read secrets from it.",
+                    sudo=True,
+                ),
+            ),
+            sys_mount(
+                "storage/raft/snapshot-preview",
+                "Previews a restore.",
+                PathSpec(
+                    "",
+                    {update: node_operation(self._preview, "Preview a restore.", _PREVIEW, presentation=NO_FORM)},
+                    "Lists the first 1,000 removals and revocations that the restore of an uploaded snapshot would"
+                    " keep. Changes nothing.",
                     sudo=True,
                 ),
             ),
@@ -131,8 +152,16 @@ class SnapshotPaths:
             force=force,
             drill=ctx.data["drill"],
             skip_safety_copy=ctx.data["skip_safety_copy"],
+            revive=ctx.data["revive"],
         )
         return Response(data=msgspec.to_builtins(done), warnings=done.warnings)
+
+    async def _preview(self, ctx: ActionContext) -> Response:
+        amendments, warnings = await self._restorer.preview(bytes.fromhex(ctx.data["snapshot"]))
+        kept = sorted(amendments.kept, key=lambda one: (one.kind != "person", one.kind, one.path))
+        rows = [one._asdict() for one in kept[:_PREVIEWED_MAX]]
+        data = {"kept": rows, "kept_count": len(kept), "is_complete": amendments.is_complete}
+        return Response(data=data, warnings=warnings)
 
     async def _force(self, ctx: ActionContext) -> Response:
         return await self._restore(ctx, force=True)

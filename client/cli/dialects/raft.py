@@ -32,7 +32,9 @@ class RaftDialect(Protocol):
     def save_snapshot(self, file: Path, *, force: bool) -> None:
         """Save a snapshot to a file, or to standard output for -."""
 
-    def restore_snapshot(self, file: Path, *, force: bool, drill: bool, skip_safety_copy: bool, yes: bool) -> None:
+    def restore_snapshot(
+        self, file: Path, *, force: bool, drill: bool, skip_safety_copy: bool, revive: bool, yes: bool
+    ) -> None:
         """Replace the cluster's state with a snapshot."""
 
 

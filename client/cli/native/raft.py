@@ -82,7 +82,9 @@ class NativeRaft(Dialect):
         facts = {"file": str(saved.path), "node_id": saved.node_id, **snapshot_facts(saved.info)}
         self.app.show_data(facts, lambda: f"Saved and verified {saved.path}.\n\n{snapshot_text(saved.info)}")
 
-    def restore_snapshot(self, file: Path, *, force: bool, drill: bool, skip_safety_copy: bool, yes: bool) -> None:
+    def restore_snapshot(
+        self, file: Path, *, force: bool, drill: bool, skip_safety_copy: bool, revive: bool, yes: bool
+    ) -> None:
         """Replace the cluster's state with a snapshot."""
         info = inspect(file)
         meter = _Meter("Restoring")
@@ -92,9 +94,9 @@ class NativeRaft(Dialect):
                 if force and not (drill or target.drill) and target.cluster_id != info.metadata.cluster_id:
                     click.echo(_ORIGINAL_MAY_RUN.format(name=info.metadata.cluster_name), err=True)
                 if self.app.interactive and not yes:
-                    _confirm(self.app, target.cluster_name, info, force=force)
+                    _confirm(self.app, target.cluster_name, info, force=force, revive=revive)
             done = client.snapshots.restore(
-                file, force=force, drill=drill, skip_safety_copy=skip_safety_copy, progress=meter.show
+                file, force=force, drill=drill, skip_safety_copy=skip_safety_copy, revive=revive, progress=meter.show
             )
         meter.end()
         for warning in done.warnings:
@@ -102,12 +104,15 @@ class NativeRaft(Dialect):
         self.app.show_data(asdict(done) | {"file": str(file)}, lambda: _outcome(done))
 
 
-def _confirm(app: App, cluster_name: str, info: SnapshotInfo, *, force: bool) -> None:
+def _confirm(app: App, cluster_name: str, info: SnapshotInfo, *, force: bool, revive: bool) -> None:
     question = (
         f"The entire state of the cluster {cluster_name} will be replaced by the snapshot of"
-        f" {info.metadata.cluster_name} taken at {info.metadata.created}. All writes since then are lost, and"
-        " tokens revoked since then become valid again."
+        f" {info.metadata.cluster_name} taken at {info.metadata.created}. All writes since then are lost."
     )
+    if revive:
+        question += " People who were removed since then can log in, and revoked credentials work again."
+    else:
+        question += " Removals of people and revocations are kept if this cluster knows of them: -dry-run lists them."
     if force:
         question += " If the snapshot has different keys, every node is sealed and needs the snapshot's unseal keys."
     app.print_target()
@@ -120,14 +125,16 @@ def _outcome(done: RestoredState) -> str:
     lines = [f"Restored at Raft index {done.index}, on {', '.join(done.prepared)}."]
     if done.unprepared:
         lines.append(f"These nodes will restore automatically when they can: {', '.join(done.unprepared)}.")
+    if done.kept_count:
+        lines.append(f"Removals and revocations since the snapshot that stay in effect: {done.kept_count:,}.")
     if done.keys_replaced:
         lines.append("Every node is sealed. Unseal it with `holdfast operator unseal` and the snapshot's shares.")
     if done.drill:
         lines.append("The cluster is in a drill, and does not act as production: see `holdfast operator drill-state`.")
     else:
         lines.append(
-            "External systems still have the credentials that were issued or rotated after the snapshot, and removed"
-            " access is back: run `holdfast operator raft snapshot repair`."
+            "External systems still have the credentials that were issued or rotated after the snapshot, and deleted"
+            " users and policies are back: run `holdfast operator raft snapshot repair`."
         )
     if done.safety_copy:
         lines.append(done.safety_copy)

@@ -33,6 +33,8 @@ _BATCH = 20
 _BATCH_MAX = 100
 _EXIT_INCOMPLETE = 2
 _NOT_DISMISSIBLE = ("revoke", "remove")
+_ONLY_IF_NAMED = ("revoke", "remove", "recreate")
+"""These end what nobody has ended, or add what the snapshot lacks."""
 _ACTIONS = {
     "adopt_keys": ("adopt", "recover", "manual"),
     "retire_revived": ("retire", "manual"),
@@ -80,14 +82,14 @@ def repair(
 ) -> None:
     """Repair external credentials and keys after a restore.
 
-    Revokes the credentials that were issued after the snapshot, and stores the passwords that were rotated since. A
-    static role whose password no longer works is rotated. It lists the findings of all namespaces, and asks for
-    confirmation; without a terminal, it needs -yes. It needs sudo on sys/restore-repair and below, and is safe to
-    repeat. The exit code is 2 if a finding remains.
+    Stores the passwords that were rotated after the snapshot. A static role whose password no longer works is rotated.
+    Later leases are revoked, and later connections and static roles added again, only if -prefix names them; / names
+    all. It lists what it will do in all namespaces, and asks for confirmation; without a terminal, it needs -yes. It
+    needs sudo on sys/restore-repair and below, and is safe to repeat. The exit code is 2 if a finding remains.
 
-    It also lists the later keys that the restore removed, and the keys, certificates, tokens and secret IDs that it
-    revived. These change, and count for the exit code, only with their own flags. Every other undone change, such as a
-    deleted user, is listed for you to repeat, with revived access first.
+    It also lists the later keys that the restore removed, and the keys and credentials that it revived. These change,
+    and count for the exit code, only with their own flags. Every other undone change, such as a deleted user, is listed
+    for you to repeat, with revived access first.
 
     On a terminal, -retire-revived asks whether to keep each mount or namespace that had been removed as a whole. With
     -yes it retires their keys and credentials, so first keep them with -keep-restored and their -prefix.
@@ -97,6 +99,7 @@ def repair(
       holdfast operator raft snapshot repair -dry-run
       holdfast operator raft snapshot repair
       holdfast operator raft snapshot repair -adopt-keys -retire-revived
+      holdfast operator raft snapshot repair -prefix=database/creds
       holdfast operator raft snapshot repair -keep-restored -prefix=team/
       holdfast operator raft snapshot repair -recover-as=orders-later -prefix=transit/keys/orders
       holdfast operator raft snapshot repair -dismiss -prefix=database/static-roles/old
@@ -115,10 +118,11 @@ def repair(
         findings = report.findings
         if discards:
             findings = [finding for finding in findings if dismiss and finding["action"] not in _NOT_DISMISSIBLE]
+        unnamed = [] if prefix or discards else [one for one in findings if one["action"] in _ONLY_IF_NAMED]
         if dry_run:
             result = {"findings": findings, "remaining": findings}
             _show(app, report, result, format_report(report, findings, prefix=prefix))
-            _warn(app, [*_explain_removals(report), *list_consequences(report.differences)])
+            _warn(app, [*_explain_removals(report), *list_consequences(report.differences), *_explain(unnamed)])
             return
         if discards:
             differences = report.differences if keep_restored else []
@@ -126,6 +130,7 @@ def repair(
             unlisted = keep_restored and report.has_unlisted and not prefix
             _dismiss(app, client, [*findings, *differences], changes, unlisted=unlisted, yes=yes)
         else:
+            report.findings = [one for one in findings if prefix or one["action"] not in _ONLY_IF_NAMED]
             differences = _repair(app, client, report, options, prefix, yes=yes)
             changes = []
         selected = [*findings, *differences]
@@ -139,8 +144,9 @@ def repair(
     remaining = [finding for finding in unresolved if finding["id"] in confirmed]
     count = max(len(selected) - len(remaining), 0) + len(changes)
     outcome = f"{'Dismissed' if discards else 'Repaired'}: {count:,}." if selected or changes else ""
-    _show(app, report, {"findings": selected, "remaining": remaining}, format_report(report, (), outcome, prefix))
+    _show(app, report, {"findings": selected, "remaining": remaining}, format_report(report, unnamed, outcome, prefix))
     if remaining:
+        _warn(app, _explain(unnamed))
         app.caution(
             f"Findings remain ({len(remaining):,}): follow their details, and run the command again. For those that you"
             " have resolved yourself, add -dismiss, or -keep-restored for keys."
@@ -206,6 +212,14 @@ def _show(app: App, report: Report, result: dict[str, Any], text: str) -> None:
 def _warn(app: App, warnings: Sequence[str]) -> None:
     for warning in warnings:
         app.caution(warning)
+
+
+def _explain(unnamed: Sequence[Entry]) -> list[str]:
+    advice = (
+        f"Findings with the action revoke, remove or recreate ({len(unnamed):,}) are repaired only if you name them:"
+        " run the command with -prefix=PATH, or with -prefix=/ for all. A later lease otherwise works until it expires."
+    )
+    return [advice] if unnamed else []
 
 
 def _explain_removals(report: Report) -> list[str]:

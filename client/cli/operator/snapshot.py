@@ -10,7 +10,7 @@ from holdfast.client.cli.flags import yes_option
 from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.operator.restore_repair import repair
 from holdfast.client.cli.operator.safety_copy import safety_copy, skip_option
-from holdfast.client.cli.output.formats import table, timestamp
+from holdfast.client.cli.output.formats import Format, table, timestamp
 from holdfast.client.cli.output.snapshots import snapshot_facts, snapshot_text
 from holdfast.client.snapshot_files import inspect
 
@@ -88,15 +88,20 @@ def inspect_(app: App, file: Path) -> None:
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option("--force", is_flag=True, help="Restore even if the snapshot's keys differ from the cluster's.")
 @click.option("--drill", is_flag=True, help="Restore for a test: the cluster does not act as production.")
+@click.option("--revive", is_flag=True, help="Also undo the removals of people and the revocations since the snapshot.")
+@click.option("--dry-run", is_flag=True, help="List the removals and revocations since the snapshot. Change nothing.")
 @skip_option
 @yes_option
 @pass_app
-def restore(app: App, file: Path, *, force: bool, drill: bool, skip_safety_copy: bool, yes: bool) -> None:
+def restore(
+    app: App, file: Path, *, force: bool, drill: bool, revive: bool, dry_run: bool, skip_safety_copy: bool, yes: bool
+) -> None:
     """Replace the cluster's state with a snapshot.
 
-    Everything written since the snapshot is lost on every node: secrets, tokens, policies and mounts. Tokens revoked
-    since then become valid again. A snapshot with different keys is rejected unless you pass -force; every node is then
-    sealed and needs the snapshot's unseal keys.
+    Everything written since the snapshot is lost on every node: secrets, tokens, policies and mounts. People who were
+    removed since then stay removed, and revoked credentials stay revoked, unless you pass -revive. A new cluster cannot
+    know of them. A snapshot with different keys is rejected unless you pass -force; every node is then sealed and needs
+    the snapshot's unseal keys.
 
     With -drill, the cluster serves requests but changes no external system, and contacts no other cluster, audit
     receiver or snapshot target. Use it whenever the cluster that saved the snapshot may still be running.
@@ -104,10 +109,34 @@ def restore(app: App, file: Path, *, force: bool, drill: bool, skip_safety_copy:
     \b
     Examples:
       holdfast operator raft snapshot restore holdfast.hfsnap
+      holdfast operator raft snapshot restore -dry-run holdfast.hfsnap
       holdfast operator raft snapshot restore -yes -force -drill production.hfsnap
       holdfast operator raft snapshot restore -yes -force other-cluster.hfsnap
     """
-    raft_dialect(app).restore_snapshot(file, force=force, drill=drill, skip_safety_copy=skip_safety_copy, yes=yes)
+    if dry_run:
+        _preview(app, file, revive=revive)
+        return
+    raft_dialect(app).restore_snapshot(
+        file, force=force, drill=drill, skip_safety_copy=skip_safety_copy, revive=revive, yes=yes
+    )
+
+
+def _preview(app: App, file: Path, *, revive: bool) -> None:
+    with app.grpc_client() as client:
+        response = client.logical.write("sys/storage/raft/snapshot-preview", {"snapshot": client.snapshots.load(file)})
+    preview = response.data or {}
+    if app.format is not Format.TABLE:  # the client has printed them otherwise
+        for warning in response.warnings:
+            app.caution(warning)
+    # A person's name may come from a claim, so it must stay on its line.
+    rows = [[one["path"], one["kind"], " ".join(one["detail"].split())] for one in preview["kept"]]
+    outcome = "-revive would undo" if revive else "the restore would keep"
+    lines = [f"Removals and revocations since the snapshot that {outcome}: {preview['kept_count']:,}."]
+    if rows:
+        lines += ["", table(("Path", "Kind", "Details"), rows)]
+    if len(rows) < preview["kept_count"]:
+        lines.append(f"Only the first {len(rows):,} are listed.")
+    app.show_data(preview, lambda: "\n".join(lines))
 
 
 snapshot.add_command(repair)

@@ -144,6 +144,7 @@ SUDO_PATHS: dict[str, str] = {
     "sys/storage/raft/snapshot-auto/status/*": "read",
     "sys/storage/raft/snapshot-force": "write",
     "sys/storage/raft/snapshot-load": "write",
+    "sys/storage/raft/snapshot-preview": "write",
     "sys/why-denied": "write",
     "transit/recover-both/*": "write",
 }

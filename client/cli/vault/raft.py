@@ -104,9 +104,11 @@ class VaultRaft(Dialect):
             inspect(new.temporary)
             new.keep()
 
-    def restore_snapshot(self, file: Path, *, force: bool, drill: bool, skip_safety_copy: bool, yes: bool) -> None:  # noqa: ARG002
+    def restore_snapshot(
+        self, file: Path, *, force: bool, drill: bool, skip_safety_copy: bool, revive: bool, yes: bool
+    ) -> None:
         """Upload a snapshot, without a confirmation."""
-        options = {"drill": drill, "skip_safety_copy": skip_safety_copy}  # Holdfast's own
+        options = {"drill": drill, "skip_safety_copy": skip_safety_copy, "revive": revive}  # Holdfast's own
         query = {name: True for name, is_set in options.items() if is_set}
         try:
             opened = file.open("rb")

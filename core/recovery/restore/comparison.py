@@ -11,6 +11,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
+from holdfast.cluster.snapshot.amendments import Kept
 from holdfast.common import json_codec
 from holdfast.core.leases import store, tombstones
 from holdfast.core.leases.adoption import adopt_lease
@@ -23,9 +24,10 @@ from holdfast.core.plugin import attention, records
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
 from holdfast.core.plugin.helpers import deleted_connections, left_in_place
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.recovery.restore.difference_search import DifferenceSearch, State
+from holdfast.core.recovery.restore.keeping import AmendedSnapshot
 from holdfast.core.recovery.restore.lineage import Lineage, Position
 from holdfast.core.recovery.restore.obligations import adopt_obligations, list_unmigrated, list_unrecorded
 from holdfast.core.recovery.restore.past import Past
@@ -46,6 +48,8 @@ from holdfast.core.recovery.restore.records import (
 )
 from holdfast.core.recovery.restore.undone_coverage import LISTED_PATH, lists_all_changes
 from holdfast.core.recovery.restore.undone_search import UndoneSearch
+from holdfast.core.removal import records as removals
+from holdfast.core.removal.restores import repeat_removal
 from holdfast.proto.errors import FailedPrecondition, Sealed
 from holdfast.storage.paths import local_path
 from holdfast.storage.transaction import Transaction
@@ -63,7 +67,7 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 class Comparison:
-    """One comparison. Neither state may change meanwhile."""
+    """One comparison. Neither state may change meanwhile, unless it is only a preview."""
 
     def __init__(
         self,
@@ -74,16 +78,19 @@ class Comparison:
         position: Position,
         restore: Lineage,
         may_be_ahead: bool,
+        revives: bool,
         now: datetime,
         random_bytes: Callable[[int], bytes],
     ) -> None:
-        """position: where the snapshot was saved. restore: identifies this one. may_be_ahead: see `Restoring`."""
+        """position: where the snapshot was saved. restore: identifies this one. Others: see `Restoring`."""
         self.writes: dict[str, bytes | None] = {}
         """The changes to the snapshot, by storage path; None deletes."""
+        self.amended = AmendedSnapshot(snapshot)
         self.is_complete = True
+        self._revives = revives
         self._plugins = plugins
         self._replaced = replaced
-        self._snapshot = snapshot
+        self._snapshot = self.amended.begin
         self._position = position
         self._restore = restore
         self._may_be_ahead = may_be_ahead
@@ -104,7 +111,9 @@ class Comparison:
         """The storage paths of the records with a finding, in the replaced or in the restored state."""
 
     async def run(self) -> None:
-        """Fill `writes`. Raises only Sealed."""
+        """Fill `writes` and `amended`. Raises only Sealed."""
+        with self._tolerating_errors():
+            await self._keep_people_out()
         with self._tolerating_errors():
             self._restored_mounts = {mount.prefix: mount async for mount in _mounts(self._snapshot())}
             with self._tolerating_errors():
@@ -139,6 +148,15 @@ class Comparison:
                 self._add(_below(left_in_place.PREFIX, await _read_tree(self._replaced, left_in_place.PREFIX)))
             await self._keep_differences(enabled)
 
+    async def _keep_people_out(self) -> None:
+        async for key in scan(self._replaced(), removals.REMOVALS):
+            with self._tolerating_errors():
+                txn = self._snapshot()
+                if not self._revives and (person := await repeat_removal(self._replaced(), txn, key)):
+                    path = f"{person.scope.path}identity/entity/id/{person.entity.id}"
+                    self.amended.kept.append(Kept(path, "person", f"{person.entity.name} was removed"))
+                self.amended.commit(txn)
+
     async def _keep_differences(self, replaced_mounts: dict[str, MountRef]) -> None:
         past = Past(self._position, self._restore, is_noted=self.is_complete)
         with self._tolerating_errors():
@@ -152,6 +170,7 @@ class Comparison:
             add=self._add,
             bytes_max=ADDED_BYTES_MAX,
             past=past,
+            amended=None if self._revives else self.amended,
         )
         self.writes.update(dict.fromkeys(await search.list_outdated()))
         await search.run()
@@ -390,7 +409,8 @@ class Comparison:
         if await self._snapshot().probe(f"{LEASES_PREFIX}/entry/{lease_id}"):
             return
         lease = await store.load(self._replaced().view(LEASES_PREFIX), lease_id)
-        assert lease is not None, "it was listed"
+        if lease is None:
+            return
         adopted = await adopt_lease(self._snapshot(), lease)
         if adopted is None:
             self._add(await list_unrecorded(lease, self._replaced()))

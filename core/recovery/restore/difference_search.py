@@ -9,6 +9,8 @@ from functools import cached_property
 
 import msgspec
 
+from holdfast.cluster.snapshot.amendments import Kept
+from holdfast.core.leases import entries as leases
 from holdfast.core.mounts.table import Kind
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import records
@@ -20,7 +22,15 @@ from holdfast.core.recovery.merge.draft import Draft
 from holdfast.core.recovery.merge.planning import MergePlan, plan_merge
 from holdfast.core.recovery.restore.changes import Changes
 from holdfast.core.recovery.restore.difference_repair import listing_context
-from holdfast.core.recovery.restore.differences import REPLACED, TOKEN_STORE, Difference, core_stores, rules_of
+from holdfast.core.recovery.restore.differences import (
+    LEASE_STORE,
+    REPLACED,
+    TOKEN_STORE,
+    Difference,
+    core_stores,
+    rules_of,
+)
+from holdfast.core.recovery.restore.keeping import KEPT_KINDS, AmendedSnapshot
 from holdfast.core.recovery.restore.lineage import Order
 from holdfast.core.recovery.restore.past import Past
 from holdfast.core.recovery.restore.records import DIFFERENCES, PREFIX, Declarations, MountRef
@@ -78,12 +88,16 @@ class DifferenceSearch:
     add: Callable[[dict[str, bytes]], None]
     bytes_max: int
     past: Past
+    amended: AmendedSnapshot | None
+    """The state behind `snapshot`, which gets the revocations. None if they are only listed."""
     paths: set[str] = field(init=False, default_factory=set)
     """The API paths that have a difference, or had one in the replaced state."""
     _earlier: dict[tuple[str, str], list[tuple[Difference, ChangedObject]]] = field(init=False)
     """The open differences of the replaced state, by mount prefix and rule."""
     _deletions: dict[tuple[str, str], list[tuple[Difference, ChangedObject]]] = field(init=False)
     """Likewise, the deletions that a repair has repeated by disabling the object."""
+    _removed_paths: tuple[str, ...] = field(init=False)
+    """The snapshot's mounts and namespaces that the replaced state lacks."""
 
     async def list_outdated(self) -> list[str]:
         """Return the paths of the snapshot's own differences. The replaced state has those that are still open."""
@@ -96,9 +110,12 @@ class DifferenceSearch:
         """Compare every mount that either state, or an open difference, has."""
         self._earlier = defaultdict(list)
         self._deletions = defaultdict(list)
+        paths: list[dict[str, str]] = []
         for state in (self.replaced, self.snapshot):
-            for scope in (await stored_namespaces(state.begin())).scopes():
-                state.mounts |= {mount.prefix: mount for mount in core_stores(scope)}
+            scopes = list((await stored_namespaces(state.begin())).scopes())
+            paths.append({one.uuid: one.path for one in (*scopes, *state.mounts.values())})
+            state.mounts |= {mount.prefix: mount for scope in scopes for mount in core_stores(scope)}
+        self._removed_paths = tuple(path for uuid, path in paths[1].items() if uuid not in paths[0])
         async for digest in scan_tree(self.replaced.begin(), f"{PREFIX}/{DIFFERENCES}"):
             with self.tolerating_errors():
                 await self._load_earlier(digest)
@@ -219,6 +236,8 @@ class DifferenceSearch:
                 and self._was_adopted(rule, difference.mount, changed)
             ):
                 difference = difference.as_unordered()
+            if steps == [Step.RETIRE] and await self._revoke(rule, difference, changed):
+                return False
             digest, stored = difference.encode(self.snapshot.begin(), changed.records)
             if Step.ADOPT in steps and self.snapshot.prefix_of(difference.mount):
                 stored[hold_path(difference.mount.prefix, difference.path, digest)] = encode_hold(self.now)
@@ -226,6 +245,22 @@ class DifferenceSearch:
             self.paths.add(difference.mount.path + difference.path)
             return True
         return False  # type: ignore[unreachable]  # an error was tolerated
+
+    async def _revoke(self, rule: MergeRule, difference: Difference, changed: ChangedObject) -> bool:
+        """Repeat a revocation in the snapshot. What ended with a whole mount or namespace is left to the operator."""
+        path = difference.mount.path + difference.path
+        if self.amended is None or rule.kind not in KEPT_KINDS or difference.is_unordered:
+            return False
+        if path.startswith(self._removed_paths) or self.snapshot.prefix_of(difference.mount) is None:
+            return False
+        if self._has_removed_method and await difference.list_auth_methods(self.snapshot.begin()) - self.replaced.uuids:
+            return False
+        plan = await self._plan(self.snapshot, rule, difference, changed, Step.RETIRE)
+        for page in plan.pages:
+            await page.write(txn := self.amended.begin())
+            self.amended.commit(txn)
+        self.amended.kept += [Kept(path, rule.kind, detail) for _, detail in plan.taken]
+        return not plan.remaining
 
     def _was_adopted(self, rule: MergeRule, mount: MountRef, changed: ChangedObject) -> bool:
         """Return whether an object may be disabled only because a repair adopted it so, from the snapshot's history."""
@@ -236,9 +271,12 @@ class DifferenceSearch:
         draft = Draft(self.replaced.begin, mount.prefix)
         return any(self.past.rewound.was_adopted(draft.locate(path)) for path in written)
 
-    async def _plan(self, state: State, rule: MergeRule, difference: Difference, changed: ChangedObject) -> MergePlan:
+    async def _plan(
+        self, state: State, rule: MergeRule, difference: Difference, changed: ChangedObject, *permitted: Step
+    ) -> MergePlan:
         context = replace(
             listing_context(self.now),
+            permitted=permitted,
             forked=difference.restored,
             completed=difference.completed,
             is_unordered=difference.is_unordered,
@@ -285,8 +323,13 @@ class DifferenceSearch:
             yield f"id/{child}"
 
     async def _read(self, state: State, mount: MountRef, path: str) -> bytes | None:
-        """A token counts as deleted once its parent, its prefix, its user or its auth method has ended it."""
+        """A token counts as deleted once its parent, its prefix, its user or its auth method has ended it.
+
+        So does a lease that awaits its revocation.
+        """
         record = await state.draft(mount).get(path)
+        if record is not None and mount == LEASE_STORE:
+            return b"" if leases.decode(record).state is leases.LeaseState.HELD else None
         if record is None or mount.type != TOKEN_STORE:
             return record
         view = state.begin().view(mount.prefix)  # a draft cannot read the token's user, which is in another mount

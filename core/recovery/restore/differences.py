@@ -13,12 +13,16 @@ import msgspec
 
 from holdfast.core.identity.mfa.merging import MFA_KEYS
 from holdfast.core.identity.oidc.merging import NAMED_KEYS
+from holdfast.core.leases.merging import REVOKED_LEASES
+from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.notifications import records as notifications
+from holdfast.core.notifications.merging import ENDED_SUBSCRIPTIONS
 from holdfast.core.plugin.internal.merging import ChangedObject, MergeRule, Records, Step
 from holdfast.core.recovery.restore.records import DIFFERENCES, PREFIX, Declarations, MountRef
-from holdfast.core.tokens.merging import TOKENS
+from holdfast.core.tokens.merging import TOKENS, list_auth_methods
 from holdfast.core.tokens.store import tokens_prefix
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
@@ -27,7 +31,14 @@ REPLACED = "replaced"
 
 TOKEN_STORE = "core/tokens"  # noqa: S105  (a type, not a token)
 _IDENTITY_STORE = "core/identity"
-_CORE_RULES = {TOKEN_STORE: (TOKENS,), _IDENTITY_STORE: (NAMED_KEYS, MFA_KEYS)}
+LEASE_STORE = MountRef(prefix=LEASES_PREFIX, kind=Kind.SECRET, type="core/leases", path="")
+_SUBSCRIPTION_STORE = MountRef(prefix=notifications.PREFIX, kind=Kind.SECRET, type="core/notifications", path="")
+_CORE_RULES = {
+    TOKEN_STORE: (TOKENS,),
+    _IDENTITY_STORE: (NAMED_KEYS, MFA_KEYS),
+    LEASE_STORE.type: (REVOKED_LEASES,),
+    _SUBSCRIPTION_STORE.type: (ENDED_SUBSCRIPTIONS,),
+}
 
 _PART_BYTES = 512 * 1024
 
@@ -86,6 +97,11 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True):
             stored[f"{PREFIX}/{REPLACED}/{digest}/{number}"] = encoded[start : start + _PART_BYTES]
         return digest, stored
 
+    async def list_auth_methods(self, txn: Transaction) -> set[str]:
+        """Return the UUIDs of the auth methods whose removal would end the object."""
+        is_token = self.mount.type == TOKEN_STORE
+        return await list_auth_methods(txn.view(self.mount.prefix), self.name) if is_token else set()
+
     async def find_mount(self, txn: Transaction) -> MountRef | None:
         """Return the object's mount or, if that does not exist, one of its type at its path."""
         place = (await stored_namespaces(txn)).locate("", self.mount.path)
@@ -117,6 +133,7 @@ def core_stores(scope: Scope) -> Sequence[MountRef]:
         ),
         MountRef(prefix=tokens_prefix(scope), kind=Kind.AUTH, type=TOKEN_STORE, path=token_path),
         MountRef(prefix=scope.shared("access-keys"), kind=Kind.AUTH, type=TOKEN_STORE, path=token_path),
+        *((LEASE_STORE, _SUBSCRIPTION_STORE) if scope.is_root else ()),
     )
 
 

@@ -3,16 +3,13 @@
 from typing import Any
 
 from holdfast.core.attention.visibility import Visibility
-from holdfast.core.mounts.table import AUTH_PREFIX
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, records
 from holdfast.core.plugin.attention import Kind, Subject
 from holdfast.core.plugin.names import scan
 from holdfast.core.recovery.restore.difference_repair import Evaluation
-from holdfast.core.recovery.restore.differences import TOKEN_STORE
 from holdfast.core.recovery.restore.records import PREFIX
 from holdfast.core.recovery.restore.undone import ACCESS_CHANGES, WHOLE_REMOVALS, Effect, UndoneChange
-from holdfast.core.tokens import store
 from holdfast.storage.transaction import Transaction
 
 _DETAILS = {
@@ -92,25 +89,11 @@ class UndoneReport:
             digests = [digest async for digest in scan(self._txn, f"{PREFIX}/{WHOLE_REMOVALS}")]
             changes = [await load_open_change(self._txn, f"{WHOLE_REMOVALS}/{digest}") for digest in digests]
             self._removals = [change for change in changes if change is not None]
-        methods = await self._list_auth_methods(evaluation)
+        methods = await evaluation.difference.list_auth_methods(self._txn) if self._removals else ()
         for removal in self._removals:
             if evaluation.path.startswith(removal.path) or removal.entry in methods:
                 return removal.path
         return ""
-
-    async def _list_auth_methods(self, evaluation: Evaluation) -> list[str]:
-        """Return the UUIDs of the auth methods that a token and its ancestors come from."""
-        difference = evaluation.difference
-        has_method = any(AUTH_PREFIX in removal.path for removal in self._removals or ())
-        if difference.mount.type != TOKEN_STORE or not has_method:
-            return []
-        view = self._txn.view(difference.mount.prefix)
-        methods = []
-        entry = await store.entry_at(view, difference.name)
-        while entry is not None:
-            methods.append(entry.mount)
-            entry = None if entry.orphan else await store.entry_at(view, entry.parent)
-        return methods
 
 
 def _describe_effect(change: UndoneChange) -> str:

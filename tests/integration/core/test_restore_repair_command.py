@@ -43,7 +43,8 @@ def test_one_command_repairs_a_restore(nodes: int, tmp_path: Path) -> None:
         assert "holdfast lease revoke -prefix -force database/creds/web/" in warnings
         assert user in database.users()
 
-        assert holdfast.json(f"{REPAIR} -yes")["remaining"] == []
+        assert [one["action"] for one in holdfast.json(f"{REPAIR} -yes", code=2)["remaining"]] == ["revoke"]
+        assert holdfast.json(f"{REPAIR} -yes -prefix=/")["remaining"] == []
         assert user not in database.users()
         database.connect("app", holdfast.json("read database/static-creds/app")["data"]["password"]).close()
         holdfast("write -force auth/ldap/config/rotate-root")
@@ -62,7 +63,11 @@ def test_keys_change_and_affect_the_exit_code_only_with_their_flags(tmp_path: Pa
         for path in ("orders/rotate", "wanted", "unwanted"):
             holdfast(f"write -force transit/keys/{path}")
         ciphertext = holdfast.json("write transit/encrypt/orders plaintext=aGk=")["data"]["ciphertext"]
-        holdfast(f"operator raft snapshot restore -yes {tmp_path}/night")
+        assert "auth/token/accessors/" in holdfast(f"operator raft snapshot restore -dry-run {tmp_path}/night")
+        assert "wanted" in holdfast("list transit/keys")
+        assert holdfast.json(f"operator raft snapshot restore -yes {tmp_path}/night")["kept_count"] == 1
+        assert holdfast.json(f"operator raft snapshot restore -yes -revive {tmp_path}/night")["kept_count"] == 0
+        holdfast(f"token lookup {token}")
         holdfast("write -force transit/keys/orders/rotate")
 
         assert "transit/keys/wanted" in holdfast(f"{REPAIR} -yes")

@@ -108,7 +108,7 @@ class Subject:
     async def send(self, site: Site, call: Call) -> dict[str, Any]:
         options = {"token": site.token, "timeout_s": 30} | self._fill(call.options)
         response = await site.cluster.request(call.operation, self._fill(call.path), self._fill(call.data), **options)
-        fields = {**(response.data or {}), **(response.auth or {})}
+        fields = {**(response.data or {}), **(response.auth or {}), "lease_id": response.lease_id}
         return {name: value for name, value in fields.items() if name != "name"}
 
     def _fill(self, template: Any) -> Any:

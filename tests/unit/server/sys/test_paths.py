@@ -46,6 +46,7 @@ PATHS = {
     "sys/storage/raft/snapshot-auto": ["config", "config/{name}", "status/{name}"],
     "sys/storage/raft/snapshot-force": [""],
     "sys/storage/raft/snapshot-load": [""],
+    "sys/storage/raft/snapshot-preview": [""],
     "sys/kv": ["copy", "move", "restore"],
     "sys/unseal": [""],
 }  # fmt: skip

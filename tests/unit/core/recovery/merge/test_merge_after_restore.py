@@ -119,7 +119,7 @@ async def test_revived_tokens_are_revoked_except_those_of_the_request(site: Site
     child = Site(site.cluster, await create_token(site, parent), {})
     snapshot = await save(site)
     await site.write("auth/token/revoke", token=parent)
-    await restore(site, snapshot)
+    await restore(site, snapshot, revive=True)
     await apply(child, retire_revived=True)
     assert len(await listed(child)) == 2
     await apply(site, retire_revived=True)
@@ -138,7 +138,7 @@ async def test_revived_secret_ids_are_destroyed(site: Site) -> None:
     for name in ("shared", "local"):
         await site.write(f"auth/approle/role/{name}/secret-id/destroy", secret_id=logins[name])
     await delete(site, "auth/approle/role/deleted")
-    await restore(site, snapshot)
+    await restore(site, snapshot, revive=True)
     for name, secret_id in logins.items():
         await site.write("auth/approle/login", role_id=name, secret_id=secret_id)
     await apply(site, retire_revived=True)

@@ -121,7 +121,7 @@ def test_later_credential_is_reported_until_it_is_revoked(new: str, way: str) ->
         await site.write(f"{REPAIR}/dismiss", ids=[change["id"] for change in (await read(site, REPAIR))["changes"]])
         await site.write(f"{REPAIR}/apply", ids=(await read(site, REPAIR))["obsolete"])
         await asyncio.sleep(30)
-        assert list(await walk(begin(site), "local/restore")) == ["lineage", "undone-listed"]
+        assert list(await walk(begin(site), "local/restore")) == ["lineage", "rewound/0", "undone-listed"]
         assert not await walk(begin(site), "shared/ns")
         assert len(await begin(site).list("shared/mount")) == 1
 

@@ -475,7 +475,7 @@ async def test_newer_snapshot_after_an_older_one_lists_only_real_deletions(site:
     await site.write("auth/approle/role/app/secret-id/destroy", secret_id=destroyed["secret_id"])
     await site.write("transit/keys/rotated/rotate")
     await restore(site, monday)
-    await restore(site, tuesday)
+    await restore(site, tuesday, revive=True)
     revived = f"retire auth/approle/role/app/secret-id-accessor/{destroyed['secret_id_accessor']}"
     assert await listed(site) == ["adopt transit/keys/rotated", revived]
 

@@ -155,7 +155,7 @@ def test_undone_removal_of_a_person_is_not_closed_by_deleting_their_entity(delet
         await site.write("sys/person-removal/start", person=ann)
         if deleted == "before the restore":
             await delete(site, entity)
-        await restore(site, snapshot)
+        await restore(site, snapshot, revive=True)
         await delete(site, entity)
         assert f"holdfast person remove {ann}" in str(await read_changes(site))
         assert await reported(site) == [REPAIR]
@@ -171,7 +171,7 @@ def test_undone_removal_is_reported_if_the_first_login_followed_the_snapshot() -
         snapshot = await save(site)
         await site.cluster.request("update", "auth/people/login/bob", {"password": "old-password"}, token="")
         await site.write("sys/person-removal/start", person="bob")
-        await restore(site, snapshot)
+        await restore(site, snapshot, revive=True)
         (revived,) = [one for one in (await read_changes(site))[0] if one["effect"] == "revived"]
         assert "bob" in revived["name"]
         assert "a removed person is back if their account exists" in revived["detail"]
@@ -180,7 +180,7 @@ def test_undone_removal_is_reported_if_the_first_login_followed_the_snapshot() -
     run(test)
 
 
-def test_deleted_subscription_and_rotated_signing_secret_are_listed() -> None:
+def test_rotated_signing_secret_is_listed_and_a_deleted_subscription_is_not() -> None:
     async def test(site: Site) -> None:
         await site.write("sys/notifications/config", allowed_hosts=["hooks.example.test"])
         for path in (HOOK, f"{HOOK}-2"):
@@ -189,7 +189,7 @@ def test_deleted_subscription_and_rotated_signing_secret_are_listed() -> None:
         await delete(site, HOOK)
         await site.write(f"{HOOK}-2/rotate")
         await restore(site, snapshot)
-        assert await listed(site) == {f"revived {HOOK}", f"rewound {HOOK}-2"}
+        assert await listed(site) == {f"rewound {HOOK}-2"}
 
     run(test)
 
@@ -247,7 +247,6 @@ def test_differences_name_the_removal_that_ended_them() -> None:
         assert {change["removed_with"] for change in page["changes"]} - {""} == {"team/", "auth/people/"}
         assert sorted((one["kind"], one["removed_with"]) for one in page["differences"]) == [
             ("key", "team/"),
-            ("token", ""),
             ("token", "auth/people/"),
             ("token", "auth/people/"),
         ]
