@@ -36,6 +36,8 @@ class Amendments(NamedTuple):
     """Encrypted records by key; None deletes."""
     is_complete: bool
     kept: Sequence[Kept] = ()
+    undecided_count: int = 0
+    """The number of credentials that had ended, and whose ending is left to the repair."""
 
 
 class Restoring(NamedTuple):

@@ -70,6 +70,10 @@ _UNKNOWN_ENDINGS = (
 )
 _UNRELATED = _UNKNOWN_ENDINGS.format(which="of", reason="it is new, or its data has other keys")
 _DAMAGED = _UNKNOWN_ENDINGS.format(which="all", reason="a part of its data could not be compared")
+_UNDECIDED = (
+    "Some credentials that had ended work in the snapshot ({count:,}). They ended with a whole mount or"
+    " namespace, or the snapshot may be the later state: decide with `holdfast operator raft snapshot repair`."
+)
 
 _log = structlog.stdlib.get_logger(__name__)
 
@@ -286,7 +290,8 @@ class Restorer:
             )
             barrier = None if restoration.replace_keys else self._seal.barrier
             amendments = await self._compare(restoring, keyring, barrier)
-        return amendments, () if amendments.is_complete else (_DAMAGED,)
+        warnings = (_UNDECIDED.format(count=amendments.undecided_count),) if amendments.undecided_count else ()
+        return amendments, warnings if amendments.is_complete else (_DAMAGED, *warnings)
 
     async def _amend(self, restoration: Restoration, head: Head, amendments: Amendments) -> Restoration:
         """Return a restore with a new ID that keeps the result of the comparison, or records that it is incomplete."""

@@ -55,4 +55,4 @@ class SnapshotComparer:
         records = {}
         async for key, value in paced((plaintexts | comparison.amended.records).items()):
             records[key] = None if value is None else encrypting.encrypt(key, value)
-        return Amendments(records, comparison.is_complete, comparison.amended.kept)
+        return Amendments(records, comparison.is_complete, comparison.amended.kept, comparison.amended.undecided_count)

@@ -154,7 +154,7 @@ def test_runbook_lists_a_deleted_user_and_ends_with_passwords_that_work(running:
         shell.environment.update(PGHOST="127.0.0.1", PGPORT=str(database.port), PGDATABASE="postgres")
         shell.run(find_block(RUNBOOK, "psql"), exit_code=2)
 
-        shown = run_with_answers(shell, find_block(RUNBOOK, "-dry-run"), ("continue: ", "yes"))
+        shown = run_with_answers(shell, find_block(RUNBOOK, "repair -dry-run"), ("continue: ", "yes"))
         assert shown.index("auth/staff/users/bob") < shown.index("database/static-roles/app")
         assert "Nothing" not in shell.run(f"{REPAIR} -yes")
         shell.run(f"holdfast delete auth/staff/users/bob\n{REPAIR} -yes -keep-restored")

@@ -55,6 +55,7 @@ _LOCAL_WITH_FLAG = {
     "kv undelete": "--recursive",
     "operator diagnose": "--config",
     "operator raft join": "--join-token",
+    "operator raft snapshot restore": "--dry-run",
     "operator unseal-keys": "--snapshot",
 }
 

@@ -105,7 +105,14 @@ class VaultRaft(Dialect):
             new.keep()
 
     def restore_snapshot(
-        self, file: Path, *, force: bool, drill: bool, skip_safety_copy: bool, revive: bool, yes: bool
+        self,
+        file: Path,
+        *,
+        force: bool,
+        drill: bool,
+        skip_safety_copy: bool,
+        revive: bool,
+        yes: bool,  # noqa: ARG002
     ) -> None:
         """Upload a snapshot, without a confirmation."""
         options = {"drill": drill, "skip_safety_copy": skip_safety_copy, "revive": revive}  # Holdfast's own

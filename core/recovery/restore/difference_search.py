@@ -249,11 +249,11 @@ class DifferenceSearch:
     async def _revoke(self, rule: MergeRule, difference: Difference, changed: ChangedObject) -> bool:
         """Repeat a revocation in the snapshot. What ended with a whole mount or namespace is left to the operator."""
         path = difference.mount.path + difference.path
-        if self.amended is None or rule.kind not in KEPT_KINDS or difference.is_unordered:
+        if self.amended is None or rule.kind not in KEPT_KINDS or self.snapshot.prefix_of(difference.mount) is None:
             return False
-        if path.startswith(self._removed_paths) or self.snapshot.prefix_of(difference.mount) is None:
-            return False
-        if self._has_removed_method and await difference.list_auth_methods(self.snapshot.begin()) - self.replaced.uuids:
+        methods = await difference.list_auth_methods(self.snapshot.begin()) if self._has_removed_method else set()
+        if difference.is_unordered or path.startswith(self._removed_paths) or methods - self.replaced.uuids:
+            self.amended.undecided_count += 1
             return False
         plan = await self._plan(self.snapshot, rule, difference, changed, Step.RETIRE)
         for page in plan.pages:

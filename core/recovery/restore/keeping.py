@@ -17,6 +17,7 @@ class AmendedSnapshot:
         self.records: dict[bytes, bytes | None] = {}
         """Plaintexts by physical key; None deletes."""
         self.kept: list[Kept] = []
+        self.undecided_count = 0
         self._snapshot = snapshot
         self._overlay = Overlay()
 

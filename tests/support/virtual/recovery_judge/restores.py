@@ -46,6 +46,7 @@ _ENDED = {
         _LEASE,
         create=[*_LEASE.create, _LEASE.use],
         use=write("sys/leases/lookup", lease_id="<lease_id>"),
+        expects={"state": "held"},
         remove=[write("sys/leases/revoke", lease_id="<lease_id>", sync=True)],
     ),
     "certificate": replace(
