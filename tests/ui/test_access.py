@@ -4,6 +4,8 @@ import pytest
 from playwright.sync_api import expect
 from support.clients.browser import Api, Ui
 
+from .questions import discard_dialog
+
 RULES = """# The billing service.
 path "secret/data/billing/*" {
   capabilities = ["read"]
@@ -35,7 +37,7 @@ def test_policy_editor_marks_syntax_error_and_detects_concurrent_change(ui: Ui, 
     ui.fill("Policy", RULES + "# mine\n")
     api.write("sys/policies/acl/billing", {"policy": RULES + "# theirs\n"})
     ui.click("Save")
-    ui.expect_text("Somebody changed or deleted this policy")
+    ui.expect_text("Somebody changed this policy")
     ui.click("Discard changes")
     expect(page.get_by_label("Policy", exact=True)).to_have_value(RULES + "# theirs\n")
 
@@ -108,7 +110,7 @@ def test_token_create_search_and_revoke(ui: Ui, api: Api) -> None:
     ui.expect_text(auth["accessor"])
     assert auth["client_token"] not in page.content()
     ui.check("token-create")
-    page.keyboard.press("Escape")
+    discard_dialog(ui)
     ui.check("tokens")
 
     ui.fill("Find a token by its accessor", auth["accessor"])

@@ -6,6 +6,8 @@ import pytest
 from playwright.sync_api import expect
 from support.clients.browser import Api, Ui
 
+from .questions import discard_dialog
+
 
 def test_engine_enable_tune_and_disable(ui: Ui, api: Api) -> None:
     page = ui.open("/engines")
@@ -55,7 +57,7 @@ def test_approle_role_lifecycle_masks_secret_id(ui: Ui, api: Api) -> None:
     ui.check("role-operation")
     ui.click("Reveal Secret ID")
     ui.expect_text(secret_id)
-    page.keyboard.press("Escape")
+    discard_dialog(ui)
 
     ui.open("/auth-methods/machines?action=create")
     ui.fill("Name", "web")
@@ -105,6 +107,8 @@ def test_edit_form_keeps_concurrently_changed_fields(
     ui.fill(label, "3h")
     api.write(path, stored | concurrent)
     before = api.read(path)
+    ui.click("Save")
+    ui.expect_text(f"Somebody changed {', '.join(concurrent)} while")
     ui.click("Save")
     ui.expect_text(f"Saved {path}")
     assert api.read(path) == before | {field: 3 * 3600}

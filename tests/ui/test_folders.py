@@ -104,6 +104,17 @@ def test_files_pass_between_the_cli_and_the_ui(ui: Ui, api: Api, tmp_path: Path,
         assert json.dumps(get(api, f"{label}/cli/{quote(name)}"), sort_keys=True) == json.dumps(data, sort_keys=True)
 
 
+def test_import_without_the_mount_settings_warns_only_of_a_full_history(ui: Ui, api: Api) -> None:
+    for name in ("short", *["long"] * 10):
+        put(api, f"everyday/{name}", a="1")
+    policy = """path "whole/data/everyday/*" { capabilities = ["create", "read", "update"] }
+                path "whole/metadata/everyday/*" { capabilities = ["list", "read"] }"""
+    ui.open("/secrets/whole/everyday/?view=import", token=api.create_token("everyday-import", policy))
+    preview_import(ui, json.dumps({"short": {"a": "2"}, "long": {"a": "2"}}).encode())
+    expect(row(ui, "long")).to_contain_text("Drops version 1, unless the mount keeps more.")
+    expect(row(ui, "short")).not_to_contain_text("version")
+
+
 def test_import_previews_differences_and_keeps_a_concurrent_change(ui: Ui, api: Api) -> None:
     api.write("whole/metadata/diff/full", {"max_versions": 2})
     for name in ("same", "raced", "full", "full", "deleted"):

@@ -11,6 +11,8 @@ from playwright.sync_api import expect
 from support.clients.browser import Api, Ui
 from support.servers.postgres import CREATION, postgres
 
+from .questions import discard_dialog, expect_guarded
+
 
 def test_certificate_list_by_expiry_issue_and_revoke(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/ca", {"type": "pki", "config": {"max_lease_ttl": "87600h"}})
@@ -28,7 +30,8 @@ def test_certificate_list_by_expiry_issue_and_revoke(ui: Ui, api: Api) -> None:
     expect(page.get_by_role("button", name="Reveal Private key")).to_be_visible()
     assert "PRIVATE KEY" not in page.content()
     ui.check("certificate-issue")
-    page.keyboard.press("Escape")
+    expect_guarded(ui, "Private key")
+    discard_dialog(ui)
     names = page.get_by_role("table", name="Certificates").get_by_role("link")
     expect(names).to_have_text(["mail.example.com", "api.example.com", "shop.example.com", "Example Root"])
     ui.check("certificates", dark=True)

@@ -72,9 +72,10 @@ def test_export_is_not_downloaded(ui: Ui, api: Api) -> None:
 
 
 def test_save_does_not_continue_with_the_next_token(ui: Ui, api: Api) -> None:
+    ui.withhold_precondition("late/db")
     page = ui.open("/secrets/late/db?view=edit", token=create_login(api))
     ui.fill("Value of pin", "1357")
-    ui.click_and_hold_response("Save", "late/db")  # in KV version 1, it reads before it writes
+    ui.click_and_hold_response("Save", "late/db")
     change_user(ui)
     ui.deliver_response()
     assert "POST" not in page.evaluate("sentMethods")

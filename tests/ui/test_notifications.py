@@ -12,6 +12,8 @@ from support.fakes.webhook_receiver import WebhookReceiver, webhook_receiver
 from support.node.kv import rule
 from support.processes.running import eventually
 
+from .questions import expect_guarded
+
 SUBSCRIPTIONS = "sys/notifications/subscriptions"
 MARKUP = "secret/<img src=x onerror=alert(1)>/*"
 
@@ -59,6 +61,7 @@ def test_subscription_is_created_tested_rotated_and_deleted(ui: Ui, api: Api, re
     ui.click("Create")
     ui.expect_text("It cannot be shown again")
     ui.check("notification-secret")
+    expect_guarded(ui, "signing secret")
     first = take_secret(ui)
     ui.expect_text(MARKUP)
     ui.click("Send a test")
@@ -88,18 +91,19 @@ def test_subscription_is_created_tested_rotated_and_deleted(ui: Ui, api: Api, re
     ui.expect_text("No subscriptions yet")
 
 
-@pytest.mark.exhaustive
 def test_failing_message_is_skipped_and_the_header_is_removed(ui: Ui, api: Api, receiver: WebhookReceiver) -> None:
     receiver.answer = lambda request: 500 if b"kv-v2/" in request.body else 200
     api.write("sys/notifications/config", {"allowed_hosts": [receiver.host], "allowed_networks": ["127.0.0.0/8"]})
     settings = {"ca_cert": receiver.ca_cert, "authorization": "Bearer a", "paths": ["secret/blocking"]}
     api.write(f"{SUBSCRIPTIONS}/deploy", {"url": receiver.url, **settings})
-    api.write("secret/data/blocking", {"data": {"a": "b"}})
-    eventually(lambda: api.read(f"{SUBSCRIPTIONS}/deploy")["last_error"], "the message fails")
     page = ui.open("/notifications?item=deploy")
+    expect(page.get_by_text("active", exact=True)).to_be_visible()
+    api.write("secret/data/blocking", {"data": {"a": "b"}})
+    expect(page.get_by_text("failing", exact=True)).to_be_visible()
     ui.click("Skip a message")
     ui.click("Skip a message")
     eventually(lambda: b'"gap"' in receiver.requests[-1].body, "a gap arrives instead")
+    expect(page.get_by_role("button", name="Skip a message")).to_be_hidden()
     ui.click("Edit")
     page.get_by_label("Remove the header").check()
     ui.fill("Receiver's URL", receiver.url)

@@ -342,6 +342,7 @@ def test_namespace_switch_cancels_pending_save(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/old/kv", {"type": "kv", "options": {"version": "1"}}, namespace="neighbor")
     api.write("old/kv/twin", {"owner": "root"})
     api.write("old/kv/twin", {"owner": "neighbor"}, namespace="neighbor")
+    ui.withhold_precondition("old/kv/twin")
     page = ui.open("/secrets/old/kv/twin?view=edit")
     ui.fill("Value of owner", "edited in root")
 
@@ -351,7 +352,6 @@ def test_namespace_switch_cancels_pending_save(ui: Ui, api: Api) -> None:
         page.get_by_role("option", name="neighbor").click()
         route.continue_()
 
-    # KV version 1 has no check-and-set, so a save reads the secret before it writes.
     page.route("**/v1/old/kv/twin", switch_namespace, times=1)
     with page.expect_request_finished(lambda request: request.url.endswith("/v1/old/kv/twin")):
         ui.click("Save")

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import urllib3
-from playwright.sync_api import ConsoleMessage, Page, Request, expect
+from playwright.sync_api import ConsoleMessage, Page, Request, Route, expect
 from support.processes.running import DEADLINE_S, Running
 from support.pytest_plugins.prerequisites import require
 
@@ -213,6 +213,14 @@ class Ui:
             dispatchEvent(new Event("pageshow"));
             Date.now = now;
         }""")
+
+    def withhold_precondition(self, path: str) -> None:
+        """Have the next read of `path` return no precondition, so that the page reads again before it writes."""
+
+        def strip(route: Route) -> None:
+            route.continue_(headers={**route.request.headers, "x-holdfast-observe": ""})
+
+        self.page.route(f"**/v1/{path}", strip, times=1)
 
     def click_and_hold_response(self, name: str, path: str) -> None:
         """Click, and keep the next response from `path` from the application until `deliver_response`."""

@@ -1,6 +1,6 @@
 /** Maps the address bar to screens. Paths here are relative to /ui; the namespace is the `namespace` parameter. */
-import type { AnchorHTMLAttributes, ComponentType } from "preact";
-import { useLayoutEffect } from "preact/hooks";
+import { type AnchorHTMLAttributes, type ComponentType, createContext } from "preact";
+import { useContext, useLayoutEffect } from "preact/hooks";
 import { Store, useStore } from "../lib/store";
 
 const BASE = "/ui";
@@ -76,12 +76,20 @@ export function confirmLeaving(): boolean {
   return unsavedForms === 0 || window.confirm("Leave this page and discard your unsaved changes or results?");
 }
 
-/** Ask before the user leaves the page while `unsaved` is true. `navigate` itself never asks. */
+/** The number of unsaved forms and results in the enclosing dialog. */
+export const UnsavedInDialog = createContext({ count: 0 });
+
+/** Ask before the user leaves the page or closes the dialog while `unsaved` is true. `navigate` itself never asks. */
 export function useUnsavedWarning(unsaved: boolean): void {
+  const inDialog = useContext(UnsavedInDialog);
   useLayoutEffect(() => {
     if (!unsaved) return;
     unsavedForms++;
-    return () => void unsavedForms--;
+    inDialog.count++;
+    return () => {
+      unsavedForms--;
+      inDialog.count--;
+    };
   }, [unsaved]);
 }
 

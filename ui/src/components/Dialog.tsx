@@ -1,6 +1,7 @@
 import { X } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { UnsavedInDialog } from "../app/router";
 import { Button } from "./Button";
 import { Form, TextField } from "./Form";
 
@@ -11,7 +12,10 @@ interface DialogProps {
   children?: ComponentChildren;
 }
 
-/** A modal dialog that is open while it is rendered. The browser traps the focus, and Escape calls `onClose`. */
+/**
+ * A modal dialog that is open exactly while it is rendered. The browser traps the focus. Escape and the close button
+ * call `onClose`, after a question if the dialog holds typed changes or a result that is shown only once.
+ */
 export function Dialog({ title, onClose, wide, children }: DialogProps) {
   const element = useRef<HTMLDialogElement>(null);
   const id = useId();
@@ -24,12 +28,25 @@ export function Dialog({ title, onClose, wide, children }: DialogProps) {
       if (opener instanceof HTMLElement) opener.focus();
     };
   }, [opener]);
+  const [unsaved] = useState({ count: 0 });
+  const requestClose = () => {
+    if (!unsaved.count || window.confirm("Close this dialog and discard your unsaved changes or results?")) onClose();
+  };
+  const cancel = (event: Event) => {
+    if (event.target !== element.current) return; // a file input's event bubbles
+    event.preventDefault();
+    requestClose();
+  };
+  // A browser ignores `preventDefault` at a second Escape in a row.
+  const reopen = () => element.current?.isConnected && element.current.showModal();
   return (
-    <dialog ref={element} class={wide ? "wide" : undefined} aria-labelledby={id} onCancel={onClose}>
+    <dialog ref={element} class={wide ? "wide" : undefined} aria-labelledby={id} onCancel={cancel} onClose={reopen}>
       <h2 id={id}>{title}</h2>
-      <div class="stack">{children}</div>
+      <div class="stack">
+        <UnsavedInDialog.Provider value={unsaved}>{children}</UnsavedInDialog.Provider>
+      </div>
       <div class="dialog-close">
-        <Button small variant="ghost" icon={X} label="Close" onClick={onClose} />
+        <Button small variant="ghost" icon={X} label="Close" onClick={requestClose} />
       </div>
     </dialog>
   );

@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { api, request } from "../../api/client";
 import { useQuery } from "../../api/query";
 import type { Auth } from "../../app/lifecycle";
+import { useUnsavedWarning } from "../../app/router";
 import { Async, Details, Form, MaskedValue, Select, TextField } from "../../components";
 import { EntryPage } from "./EntryPage";
 
@@ -83,13 +84,14 @@ function Enrollment({ requestId, methodId }: { requestId: string; methodId: stri
       api.write<{ url: string; barcode?: string }>("identity/mfa/method/totp/self-enroll", body, { token: "", signal }),
     [requestId, methodId],
   );
+  useUnsavedWarning(Boolean(query.data));
   return (
     <Async query={query}>
       {({ url, barcode }) => (
         <>
           <p>
-            Add this account to your authenticator app before you leave this page. The key is shown only once, and only
-            an operator can replace it.
+            Add this account to your authenticator app, and enter its code. The key is shown only once, and replaces any
+            that an unfinished login showed you.
           </p>
           {barcode && <img class="qr-code" src={`data:image/png;base64,${barcode}`} alt="QR code for enrollment" />}
           <div class="key-list">

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { useAllows } from "../../api/access";
 import { ApiError, api, hasStatus, isDenied } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
+import { deleteShown, observeOrNull } from "../../api/shown";
 import { Link, type Query, setQuery, useLocation } from "../../app/router";
 import {
   Allowed,
@@ -34,9 +35,10 @@ import {
   type Operation,
   operationsOf,
 } from "./model";
-import { ObjectForm, readStored, requireAbsent, type Saved } from "./ObjectForm";
+import { ObjectForm, type Saved, settingsOf } from "./ObjectForm";
 import { OperationForm } from "./OperationForm";
 import { Result, StoredValues } from "./Response";
+import { flattenStored } from "./values";
 
 interface ViewProps {
   mount: string;
@@ -174,10 +176,7 @@ function CreateItem(props: ViewProps & { operation: Operation; onCreated: (name:
         first={newItem?.first}
         path={path}
         operation={{ ...props.operation, fields }}
-        check={async () => {
-          checkNames(item, [name]);
-          await requireAbsent(path);
-        }}
+        check={() => checkNames(item, [name])}
         onSaved={(response) => props.onCreated(name.trim(), response)}
         onCancel={() => open("")}
       >
@@ -208,19 +207,20 @@ function Item({
   const stored = useQuery(
     async (signal) => {
       checkNames(item, [name]);
-      const data = await readStored(path, signal);
+      const data = await observeOrNull(path, { fields: settingsOf(item.write), signal });
       if (!data) throw new ApiError(404, `Nothing exists at ${path}.`, path);
       return data;
     },
     [path, editing],
   );
   const allows = useAllows(path);
-  const remove = async () => {
-    await api.delete(path);
+  const remove = async (shown: object) => {
+    await deleteShown(path, shown);
     toast(`Deleted ${path}`);
     open("");
   };
-  const actions = stored.data && (
+  const shown = stored.data;
+  const actions = shown && (
     <>
       {item.write?.edits && allows(needsTo("update", item.write)) && (
         <LinkButton icon={Pencil} to={to} query={{ ...query, item: name, action: "edit" }}>
@@ -228,7 +228,7 @@ function Item({
         </LinkButton>
       )}
       {item.delete && allows(item.delete.needs) && (
-        <ConfirmButton action="Delete" icon={Trash2} question={`Delete ${name}?`} onConfirm={remove}>
+        <ConfirmButton action="Delete" icon={Trash2} question={`Delete ${name}?`} onConfirm={() => remove(shown)}>
           <p>{item.delete.summary} This cannot be undone.</p>
         </ConfirmButton>
       )}
@@ -261,7 +261,7 @@ function Item({
                 onCancel={() => open(name)}
               />
             ) : (
-              <StoredValues data={data} fields={item.read?.response} />
+              <StoredValues data={flattenStored(data)} fields={item.read?.response} />
             )
           }
         </Async>
@@ -322,7 +322,7 @@ export function Setting({ mount, endpoint }: { mount: string; endpoint: Endpoint
   const [editing, setEditing] = useState(false);
   const stored = useQuery(
     (signal) =>
-      readStored(path, signal).catch((error) => {
+      observeOrNull(path, { fields: settingsOf(endpoint.write), signal }).catch((error) => {
         if (hasStatus(error, 400)) return null; // as in Vault, the SSH engine reports a missing CA this way
         throw error;
       }),
@@ -331,12 +331,13 @@ export function Setting({ mount, endpoint }: { mount: string; endpoint: Endpoint
   const allows = useAllows(path);
   const mayWrite = !!endpoint.write && allows(needsTo(stored.data ? "update" : "create", endpoint.write));
   const close = () => setEditing(false);
-  const remove = async () => {
-    await api.delete(path);
+  const remove = async (shown: object) => {
+    await deleteShown(path, shown);
     toast(`Deleted ${path}`);
     stored.reload();
   };
-  const actions = !editing && stored.data && (
+  const shown = stored.data;
+  const actions = !editing && shown && (
     <>
       {endpoint.write?.edits && mayWrite && (
         <Button icon={Pencil} onClick={() => setEditing(true)}>
@@ -344,7 +345,13 @@ export function Setting({ mount, endpoint }: { mount: string; endpoint: Endpoint
         </Button>
       )}
       {endpoint.delete && allows(endpoint.delete.needs) && (
-        <ConfirmButton action="Delete" icon={Trash2} question={`Delete ${path}?`} typed={path} onConfirm={remove}>
+        <ConfirmButton
+          action="Delete"
+          icon={Trash2}
+          question={`Delete ${path}?`}
+          typed={path}
+          onConfirm={() => remove(shown)}
+        >
           <p>{endpoint.delete.summary} This cannot be undone.</p>
         </ConfirmButton>
       )}
@@ -364,7 +371,7 @@ export function Setting({ mount, endpoint }: { mount: string; endpoint: Endpoint
               onCancel={close}
             />
           ) : data ? (
-            <StoredValues data={data} fields={endpoint.read?.response} />
+            <StoredValues data={flattenStored(data)} fields={endpoint.read?.response} />
           ) : (
             <Empty
               title="Not configured"

@@ -1,7 +1,8 @@
 /** The form that creates or edits a stored object, such as a role. */
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import { api, type Envelope, isDenied, isNotFound, request } from "../../api/client";
+import { type Envelope, type Options, request } from "../../api/client";
+import { ifAbsent, useShown } from "../../api/shown";
 import { useUnsavedWarning } from "../../app/router";
 import { Async, Checkbox, Empty, Form, toast } from "../../components";
 import type { JsonObject } from "../../lib/json";
@@ -11,28 +12,15 @@ import { changedValues, type Edits, flattenStored, resentValues } from "./values
 
 export type Saved = Envelope<JsonObject | null>;
 
-/** Read an object. Returns null if it does not exist. */
-export async function readStored(path: string, signal?: AbortSignal): Promise<JsonObject | null> {
-  try {
-    const data = await api.read<JsonObject | null>(path, { signal });
-    return data ? flattenStored(data) : null; // like Vault, some paths return no data instead of status 404
-  } catch (error) {
-    if (isNotFound(error)) return null;
-    throw error;
-  }
-}
-
-/** Throw if an object exists, because the API uses one request to create and to overwrite. */
-export async function requireAbsent(path: string): Promise<void> {
-  const existing = await readStored(path).catch((error) => {
-    if (isDenied(error)) return null; // a policy may allow the write alone
-    throw error;
-  });
-  if (existing) throw new Error(`${path} already exists. Choose another name, or open it to edit it.`);
-}
+/** Return the fields of a read that a form shows and changes. Others, such as a remaining TTL, change by themselves. */
+export const settingsOf = (write?: Operation): string[] => [
+  ...(write?.fields ?? []).map(({ name }) => name),
+  "connection_details",
+];
 
 /** Send a write and return the whole response, which has the warnings that `api.write` drops. */
-export const save = (path: string, body: JsonObject) => request<Saved>("POST", path, { body });
+export const save = (path: string, body: JsonObject, options?: Options) =>
+  request<Saved>("POST", path, { ...options, body });
 
 export function announceSaved(message: string, { warnings }: Saved): void {
   if (warnings?.length) toast(`${message}, with warnings: ${warnings.join("; ")}`, "danger");
@@ -42,10 +30,10 @@ export function announceSaved(message: string, { warnings }: Saved): void {
 interface ObjectFormProps {
   path: string;
   operation: Operation;
-  /** The object to edit. Without it, the form creates an object. */
+  /** The object to edit, from `observe`. Without it, the form creates an object. */
   stored?: JsonObject;
   /** Runs before the write, and may throw. */
-  check?: () => Promise<void>;
+  check?: () => void;
   submitLabel?: string;
   /** The names of the fields to show before "More options". */
   first?: string[];
@@ -56,7 +44,8 @@ interface ObjectFormProps {
 }
 
 export function ObjectForm({ path, operation, check, submitLabel, onSaved, onCancel, ...props }: ObjectFormProps) {
-  const [stored] = useState(props.stored);
+  const [shown, ifStillShown] = useShown(props.stored);
+  const stored = shown && flattenStored(shown);
   const [edits, setEdits] = useState<Edits>({});
   const [clearing, setClearing] = useState(false);
   useUnsavedWarning(Object.keys(edits).length > 0);
@@ -68,18 +57,12 @@ export function ObjectForm({ path, operation, check, submitLabel, onSaved, onCan
   const submit = async () => {
     const changed = changedValues(fields, edits, stored);
     if (stored && Object.keys(changed).length === 0) throw new Error("There are no changes to save.");
-    await check?.();
-    let unchanged: JsonObject = {};
+    check?.();
     const resent = partial
       ? operation.resets
       : fields.filter(({ schema }) => !schema.writeOnly).map(({ name }) => name);
-    if (stored && (replaces || resent.length > 0)) {
-      // Read the object again, so that this write also keeps what somebody else changed during the edit.
-      const current = await readStored(path);
-      if (!current) throw new Error(`${path} was deleted while you were editing it.`);
-      unchanged = resentValues(resent, current);
-    }
-    const response = await save(path, { ...unchanged, ...changed });
+    const write = (options?: Options) => save(path, { ...resentValues(resent, stored ?? {}), ...changed }, options);
+    const response = await (stored ? ifStillShown(write) : operation.idField ? write() : ifAbsent(path, write));
     setEdits({});
     announceSaved(`Saved ${path}`, response);
     onSaved(response);

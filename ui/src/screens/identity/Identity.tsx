@@ -1,9 +1,10 @@
 /** Entities and groups, with their aliases and memberships. */
 import { Pencil, Plus, Trash2, Users, UserX } from "lucide";
 import { useState } from "preact/hooks";
-import { api, isDenied } from "../../api/client";
+import { isDenied } from "../../api/client";
 import { usePages } from "../../api/paging";
 import { useCapabilities, useQuery } from "../../api/query";
+import { deleteShown, observe } from "../../api/shown";
 import { href, Link, navigate } from "../../app/router";
 import { useSession } from "../../app/session";
 import {
@@ -31,7 +32,8 @@ import {
   toast,
 } from "../../components";
 import { matchesFilter } from "../../lib/text";
-import { GeneratedForm, requireAbsent } from "../generated/ObjectForm";
+import { GeneratedForm } from "../generated/ObjectForm";
+import { Enrollments } from "./Enrollments";
 import { Aliases, Members } from "./Relations";
 import {
   aliasesOf,
@@ -129,7 +131,6 @@ export function PrincipalList({ kind }: { kind: IdentityKind }) {
             template={`${kind}/name/{name}`}
             only={[...fields, "type"]}
             path={path}
-            check={() => requireAbsent(path)}
             onSaved={({ data }) => open(data?.id)}
             onCancel={close}
           >
@@ -144,7 +145,7 @@ export function PrincipalList({ kind }: { kind: IdentityKind }) {
 export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) {
   const { title, screen, fields } = KINDS[kind];
   const path = `identity/${kind}/id/${id}`;
-  const query = useQuery((signal) => api.read<Principal>(path, { signal }), [path]);
+  const query = useQuery((signal) => observe<Principal>(path, { fields: ["name", ...fields], signal }), [path]);
   const can = useCapabilities([path]);
   const [editing, setEditing] = useState(false);
   const stored = query.data;
@@ -153,9 +154,9 @@ export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) 
     setEditing(false);
     query.reload();
   };
-  const remove = async () => {
-    await api.delete(path);
-    toast(`Deleted ${stored?.name}`);
+  const remove = async (shown: Principal) => {
+    await deleteShown(path, shown);
+    toast(`Deleted ${shown.name}`);
     navigate(href(screen));
   };
   const actions = stored && (
@@ -183,7 +184,7 @@ export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) 
           action="Delete"
           question={`Delete ${stored.name}?`}
           typed={stored.name}
-          onConfirm={remove}
+          onConfirm={() => remove(stored)}
         >
           <p>
             {kind === "entity"
@@ -227,6 +228,7 @@ export function PrincipalPage({ kind, id }: { kind: IdentityKind; id: string }) 
               />
             </Card>
             {data.type !== "internal" && <Aliases kind={kind} owner={data} onChanged={query.reload} />}
+            {kind === "entity" && <Enrollments id={id} name={labelOf(data)} />}
             {kind === "group" && (
               <>
                 <Members

@@ -3,6 +3,7 @@ import { Plus } from "lucide";
 import { useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useCapabilities } from "../../api/query";
+import { ifUnchanged, observe } from "../../api/shown";
 import { Link } from "../../app/router";
 import {
   Allowed,
@@ -135,7 +136,8 @@ export function Members({ title, kind, ids, group, onChanged }: MembersProps) {
   /** The API replaces the whole list, so start from the current members and not from those on the screen. */
   const change = async (edit: (members: string[]) => string[]) => {
     const [path, field] = [`identity/group/id/${group?.id}`, `member_${kind}_ids`] as const;
-    await api.write(path, { [field]: edit((await api.read<Principal>(path))[field] ?? []) });
+    const current = await observe<Principal>(path, { fields: [field] });
+    await ifUnchanged(current, (options) => api.write(path, { [field]: edit(current[field] ?? []) }, options));
     onChanged?.();
   };
   const add = async () => {

@@ -1,8 +1,9 @@
 /** One secrets engine or auth method. The query parameter `view` selects a tab. */
 import { Power } from "lucide";
 import { useState } from "preact/hooks";
-import { ApiError, api } from "../../api/client";
+import { ApiError, api, isDenied } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
+import { deleteShown, Outdated, observe, observeOrNull } from "../../api/shown";
 import { href, Link, navigate, useLocation } from "../../app/router";
 import {
   Async,
@@ -170,7 +171,7 @@ function Tuning({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; onTun
   const { sys, screen, noun } = KINDS[kind];
   const path = `${sys}/${mount.name}`;
   const [saves, setSaves] = useState(0);
-  const tuning = useQuery((signal) => api.read(`${path}/tune`, { signal }), [path, saves]);
+  const tuning = useQuery((signal) => observe(`${path}/tune`, { signal }), [path, saves]);
   const can = useCapabilities([path, `${path}/tune`]);
   const endpoints = useEndpoints(sys);
   const write = endpoints.data?.find(({ template }) => template === "{path}/tune")?.write;
@@ -182,7 +183,13 @@ function Tuning({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; onTun
     onTuned();
   };
   const disable = async () => {
-    await api.delete(path);
+    // Another mount at the same path has another accessor.
+    const current = await observeOrNull(path, { fields: ["accessor"] }).catch((error) => {
+      if (!isDenied(error)) throw error; // a policy may allow the deletion alone
+    });
+    if (current === undefined) await api.delete(path);
+    else if (current?.accessor === mount.accessor) await deleteShown(path, current);
+    else throw new Outdated(current ? "changed" : "deleted", path);
     toast(`Disabled ${mount.name}/`);
     navigate(href(screen));
   };

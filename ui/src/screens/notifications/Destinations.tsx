@@ -1,7 +1,8 @@
 import { useState } from "preact/hooks";
 import { useAllows } from "../../api/access";
-import { api, request } from "../../api/client";
+import { type Options, request } from "../../api/client";
 import { useQuery } from "../../api/query";
+import { ifUnchanged, observe } from "../../api/shown";
 import { currentNamespace, useUnsavedWarning } from "../../app/router";
 import { Alert, Async, Card, Empty, Form, TextArea } from "../../components";
 import { readList } from "../../lib/text";
@@ -24,7 +25,7 @@ export function Destinations() {
 }
 
 function RootDestinations() {
-  const query = useQuery((signal) => api.read<Allowed>(DESTINATIONS, { signal }), []);
+  const query = useQuery((signal) => observe<Allowed>(DESTINATIONS, { signal }), []);
   return (
     <Card title="Allowed destinations" description="They apply to every message of every namespace.">
       <Async query={query}>{(stored) => <Lists key={stored} stored={stored} onSaved={query.reload} />}</Async>
@@ -46,7 +47,8 @@ function Lists({ stored, onSaved }: { stored: Allowed; onSaved: () => void }) {
   const unsaved = Object.values(changes).some(Boolean);
   useUnsavedWarning(unsaved);
   const save = async () => {
-    announceSaved("Saved the allowed destinations", await request<Saved>("POST", DESTINATIONS, { body: changes }));
+    const write = (options: Options) => request<Saved>("POST", DESTINATIONS, { ...options, body: changes });
+    announceSaved("Saved the allowed destinations", await ifUnchanged(stored, write));
     onSaved();
   };
   return (

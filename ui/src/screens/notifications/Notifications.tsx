@@ -3,7 +3,7 @@ import { Plus, Webhook } from "lucide";
 import { useState } from "preact/hooks";
 import { api, isDenied, isNotFound } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { confirmLeaving, Link, useLocation } from "../../app/router";
+import { Link, useLocation } from "../../app/router";
 import { ShownOnce } from "../../app/ShownOnce";
 import {
   AllowedUnder,
@@ -64,7 +64,7 @@ export function Notifications() {
         <SubscriptionForm onSecret={setSecret} />
       )}
       {secret && (
-        <Dialog title="Signing secret" onClose={() => confirmLeaving() && setSecret(undefined)}>
+        <Dialog title="Signing secret" onClose={() => setSecret(undefined)}>
           <ShownOnce>
             <p>The receiver verifies messages with this secret. It cannot be shown again.</p>
             <MaskedValue label="signing secret" value={secret} />

@@ -1,9 +1,10 @@
 import { useState } from "preact/hooks";
-import { request } from "../../api/client";
+import { type Options, request } from "../../api/client";
+import { ifAbsent, ifUnchanged } from "../../api/shown";
 import { confirmLeaving, useUnsavedWarning } from "../../app/router";
 import { Card, Checkbox, Form, Select, TextArea, TextField } from "../../components";
 import { readLines } from "../../lib/text";
-import { announceSaved, requireAbsent, type Saved } from "../generated/ObjectForm";
+import { announceSaved, type Saved } from "../generated/ObjectForm";
 import { FORMATS, open, pathOf, type Subscription } from "./subscriptions";
 
 interface FormProps {
@@ -12,7 +13,7 @@ interface FormProps {
   onSecret: (secret: string) => void;
 }
 
-/** An edit sends only what the user changed, so it keeps other people's changes, and the owner. */
+/** An edit sends only what the user changed, so it keeps the owner. */
 export function SubscriptionForm({ stored, onSecret }: FormProps) {
   const [initial] = useState({
     name: stored?.name ?? "",
@@ -34,10 +35,9 @@ export function SubscriptionForm({ stored, onSecret }: FormProps) {
     onChange: (value: (typeof initial)[N]) => setValues({ ...values, [name]: value }),
   });
 
-  const save = async () => {
+  const submit = async () => {
     const name = values.name.trim();
     const path = pathOf(name);
-    if (!stored) await requireAbsent(path);
     const body = {
       url: values.url.trim() || undefined,
       authorization: values.removesAuthorization ? undefined : values.authorization.trim() || undefined,
@@ -47,7 +47,8 @@ export function SubscriptionForm({ stored, onSecret }: FormProps) {
       paths: changed("paths") ? readLines(values.paths) : undefined,
       ca_cert: changed("ca_cert") ? values.ca_cert : undefined,
     };
-    const response = await request<Saved>("POST", path, { body });
+    const write = (options: Options) => request<Saved>("POST", path, { ...options, body });
+    const response = await (stored ? ifUnchanged(stored, write) : ifAbsent(path, write));
     announceSaved(`Saved ${name}`, response);
     const secret = response.data?.signing_secret;
     if (typeof secret === "string") onSecret(secret);
@@ -56,7 +57,7 @@ export function SubscriptionForm({ stored, onSecret }: FormProps) {
   return (
     <Card title={stored ? `Edit ${stored.name}` : "New subscription"}>
       <Form
-        onSubmit={save}
+        onSubmit={submit}
         submitLabel={stored ? "Save" : "Create"}
         disabled={!unsaved}
         respondsOnce={!stored}

@@ -2,11 +2,19 @@ import { Pause, Pencil, Play, RefreshCw, Send, SkipForward, Trash2 } from "lucid
 import { useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
+import { deleteShown, ifUnchanged, Outdated, observe } from "../../api/shown";
+import { useSession } from "../../app/session";
 import { Alert, Async, Badge, Button, Card, ConfirmButton, Details, TextField, Time, toast } from "../../components";
 import { SubscriptionForm } from "./SubscriptionForm";
 import { FORMATS, open, pathOf, SUBSCRIPTIONS, type Subscription } from "./subscriptions";
 
 const TONES = { active: "success", failing: "danger", paused: "warning" } as const;
+
+const REFRESH_MS = 3000;
+
+/** The fields that change with the settings, and those that change when the first waiting message has left. */
+const SETTINGS = ["created_time", "updated_time", "host", "format", "types", "paths", "ca_cert", "paused", "owner"];
+const PROGRESS = ["created_time", "failing_since", "last_delivery_time"] as const;
 
 export const StateBadge = ({ state }: Pick<Subscription, "state">) => <Badge tone={TONES[state]}>{state}</Badge>;
 
@@ -23,7 +31,9 @@ interface ViewProps {
 }
 
 export function SubscriptionView({ name, editing, onSecret }: ViewProps) {
-  const query = useQuery(async (signal) => api.read<Subscription>(pathOf(name), { signal }), [name, editing]);
+  const refreshMs = useSession()?.limitedUses || editing ? 0 : REFRESH_MS;
+  const read = async (signal: AbortSignal) => observe<Subscription>(pathOf(name), { fields: SETTINGS, signal });
+  const query = useQuery(read, [name, editing], { refreshMs });
   const path = `${SUBSCRIPTIONS}/${name}`;
   const can = useCapabilities([path, `${path}/test`, `${path}/skip`, `${path}/rotate`]);
   const [test, setTest] = useState<{ delivered: boolean; error: string }>();
@@ -34,44 +44,48 @@ export function SubscriptionView({ name, editing, onSecret }: ViewProps) {
     setTest(await api.write(`${path}/test`));
     query.reload();
   };
-  const pause = async (paused: boolean) => {
-    await api.write(path, { paused });
+  const pause = async (shown: Subscription) => {
+    await ifUnchanged(shown, (options) => api.write(path, { paused: !shown.paused }, options));
     query.reload();
   };
-  const skip = async () => {
-    await api.write(`${path}/skip`);
+  const skip = async (shown: Subscription) => {
+    const current = await observe<Subscription>(path, { fields: [...PROGRESS] });
+    if (PROGRESS.some((field) => current[field] !== shown[field])) throw new Outdated("changed", path);
+    await ifUnchanged(current, (options) => api.write(`${path}/skip`, {}, options));
     toast("Skipped the first waiting message");
     query.reload();
   };
-  const rotate = async () => {
-    onSecret((await api.write<{ signing_secret: string }>(`${path}/rotate`, { overlap })).signing_secret);
+  const rotate = async (shown: Subscription) => {
+    const rotated = await ifUnchanged(shown, (options) => api.write(`${path}/rotate`, { overlap }, options));
+    onSecret(String(rotated.signing_secret));
+    query.reload();
   };
-  const remove = async () => {
-    await api.delete(path);
+  const remove = async (shown: Subscription) => {
+    await deleteShown(path, shown);
     toast(`Deleted ${name}`);
     open("");
   };
-  const actionsOf = ({ paused, waiting, last_error }: Subscription) => (
+  const actionsOf = (shown: Subscription) => (
     <>
       {can(`${path}/test`, "update") && (
         <Button icon={Send} onClick={sendTest}>
           Send a test
         </Button>
       )}
-      {waiting > 0 && last_error && can(`${path}/skip`, "update") && (
+      {shown.waiting > 0 && shown.last_error && can(`${path}/skip`, "update") && (
         <ConfirmButton
           action="Skip a message"
           icon={SkipForward}
           question="Skip the first waiting message?"
-          onConfirm={skip}
+          onConfirm={() => skip(shown)}
         >
           <p>It is never sent. The receiver gets a gap instead, and then the other waiting messages.</p>
         </ConfirmButton>
       )}
       {can(path, "update") && (
         <>
-          <Button icon={paused ? Play : Pause} onClick={() => pause(!paused)}>
-            {paused ? "Resume" : "Pause"}
+          <Button icon={shown.paused ? Play : Pause} onClick={() => pause(shown)}>
+            {shown.paused ? "Resume" : "Pause"}
           </Button>
           <Button icon={Pencil} onClick={() => open(name, "edit")}>
             Edit
@@ -84,7 +98,7 @@ export function SubscriptionView({ name, editing, onSecret }: ViewProps) {
           icon={RefreshCw}
           question={`Rotate the signing secret of ${name}?`}
           danger={false}
-          onConfirm={rotate}
+          onConfirm={() => rotate(shown)}
         >
           <TextField
             label="Overlap"
@@ -96,7 +110,7 @@ export function SubscriptionView({ name, editing, onSecret }: ViewProps) {
         </ConfirmButton>
       )}
       {can(path, "delete") && (
-        <ConfirmButton action="Delete" icon={Trash2} question={`Delete ${name}?`} onConfirm={remove}>
+        <ConfirmButton action="Delete" icon={Trash2} question={`Delete ${name}?`} onConfirm={() => remove(shown)}>
           <p>The receiver gets no more messages, and those that are waiting are discarded. This cannot be undone.</p>
         </ConfirmButton>
       )}

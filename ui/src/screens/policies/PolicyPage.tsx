@@ -1,8 +1,9 @@
 /** Shows, creates and edits one ACL policy. */
 import { Activity, Copy, Trash2 } from "lucide";
 import { useEffect, useState } from "preact/hooks";
-import { api, detailsOf, hasStatus, messageOf } from "../../api/client";
+import { api, detailsOf, hasStatus, messageOf, type Options } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
+import { deleteShown, ifAbsent, ifUnchanged, Outdated, observe } from "../../api/shown";
 import { href, navigate, type Params, useLocation, useUnsavedWarning } from "../../app/router";
 import { useSession } from "../../app/session";
 import {
@@ -18,7 +19,7 @@ import {
   TextField,
   toast,
 } from "../../components";
-import { announceSaved, readStored, requireAbsent, save } from "../generated/ObjectForm";
+import { announceSaved, save } from "../generated/ObjectForm";
 import { Impact } from "./Impact";
 import { PolicyEditor, type Problem } from "./PolicyEditor";
 
@@ -37,8 +38,12 @@ path "secret/metadata/my-app/*" {
 
 const pathOf = (name: string) => `sys/policies/acl/${name}`;
 
-const readPolicy = async (name: string, signal?: AbortSignal) =>
-  (await api.read<{ policy: string }>(pathOf(name), { signal })).policy;
+interface Stored {
+  policy: string;
+}
+
+const readPolicy = (name: string, signal?: AbortSignal) =>
+  observe<Stored>(pathOf(name), { fields: ["policy"], signal });
 
 /** Validate a draft after a pause in typing. A token that may not validate sees the errors when it saves. */
 function useProblems(text: string, enabled: boolean): Problem[] {
@@ -74,10 +79,10 @@ function problemOf(error: unknown): Problem | undefined {
 
 export function NewPolicy() {
   const source = useLocation().query.get("from");
-  const initial = useQuery(async (signal) => (source ? readPolicy(source, signal) : TEMPLATE), [source]);
+  const initial = useQuery(async (signal) => (source ? readPolicy(source, signal) : { policy: TEMPLATE }), [source]);
   return (
     <Page title="Create policy" crumbs={CRUMBS}>
-      <Async query={initial}>{(text) => <PolicyForm initial={text} editable />}</Async>
+      <Async query={initial}>{(stored) => <PolicyForm stored={stored} editable />}</Async>
     </Page>
   );
 }
@@ -85,15 +90,18 @@ export function NewPolicy() {
 export function PolicyPage({ params: { name = "" } }: { params: Params }) {
   const path = pathOf(name);
   const policy = useQuery((signal) => readPolicy(name, signal), [name]);
+  const [later, setLater] = useState<{ name: string; stored: Stored }>();
+  const shown = later?.name === name ? later.stored : policy.data;
+  const readAgain = async () => setLater({ name, stored: await readPolicy(name) });
   const can = useCapabilities([path]);
   const [previewingDeletion, setPreviewingDeletion] = useState(false);
   const builtIn = ["default", "root", "response-wrapping"].includes(name);
-  const remove = async () => {
-    await api.delete(path);
+  const remove = async (shown: Stored) => {
+    await deleteShown(path, shown);
     toast(`Deleted the policy ${name}`);
     navigate(href("/policies"));
   };
-  const actions = policy.data && (
+  const actions = shown && (
     <>
       <LinkButton icon={Copy} to="/policies/new" query={{ from: name }}>
         Duplicate
@@ -104,7 +112,7 @@ export function PolicyPage({ params: { name = "" } }: { params: Params }) {
           icon={Trash2}
           question={`Delete the policy ${name}?`}
           typed={name}
-          onConfirm={remove}
+          onConfirm={() => remove(shown)}
         >
           <p>Every token, entity and role with this policy loses its rules at once, including its deny rules.</p>
           {previewingDeletion ? (
@@ -123,13 +131,19 @@ export function PolicyPage({ params: { name = "" } }: { params: Params }) {
   return (
     <Page title={name} crumbs={CRUMBS} badges={builtIn && <Badge>built in</Badge>} actions={actions}>
       <Async query={policy}>
-        {(text) =>
+        {(stored) =>
           name === "root" ? (
             <Card>
               <Empty title="The root policy allows everything">It has no rules and cannot be changed.</Empty>
             </Card>
           ) : (
-            <PolicyForm name={name} initial={text} editable={name !== "response-wrapping" && can(path, "update")} />
+            <PolicyForm
+              key={name}
+              name={name}
+              stored={shown ?? stored}
+              onOutdated={readAgain}
+              editable={name !== "response-wrapping" && can(path, "update")}
+            />
           )
         }
       </Async>
@@ -137,10 +151,19 @@ export function PolicyPage({ params: { name = "" } }: { params: Params }) {
   );
 }
 
-function PolicyForm({ name, initial, editable }: { name?: string; initial: string; editable: boolean }) {
+interface FormProps {
+  /** Without a name, the form creates a policy from the text of `stored`. */
+  name?: string;
+  stored: Stored;
+  /** Called when `stored` must be read again. The draft stays. */
+  onOutdated?: () => Promise<void>;
+  editable: boolean;
+}
+
+function PolicyForm({ name, stored, onOutdated, editable }: FormProps) {
   const [newName, setNewName] = useState("");
-  const [saved, setSaved] = useState(initial);
-  const [text, setText] = useState(initial);
+  const saved = stored.policy;
+  const [text, setText] = useState(saved);
   const [rejected, setRejected] = useState<Problem>();
   const [previewed, setPreviewed] = useState<string>();
   const [markedLine, setMarkedLine] = useState(Number(useLocation().query.get("line")));
@@ -150,27 +173,28 @@ function PolicyForm({ name, initial, editable }: { name?: string; initial: strin
   const problems = validated.length || !rejected ? validated : [rejected];
   const target = name ?? newName.trim().toLowerCase();
 
-  /** The API has no check-and-set for policies, so compare before writing. */
-  const requireUnchanged = async () => {
-    const current = String((await readStored(pathOf(target)))?.policy ?? "");
-    if (current === saved) return;
-    setSaved(current);
-    throw new Error(
-      "Somebody changed or deleted this policy after you opened it. Save again to overwrite that change, or discard your changes to see it.",
-    );
-  };
   const submit = async () => {
-    await (name ? requireUnchanged() : requireAbsent(pathOf(target)));
+    const path = pathOf(target);
+    const write = (options: Options) => save(path, { policy: text }, options);
     try {
-      announceSaved(`Saved the policy ${target}`, await save(pathOf(target), { policy: text }));
+      announceSaved(`Saved the policy ${target}`, await (name ? ifUnchanged(stored, write) : ifAbsent(path, write)));
     } catch (error) {
+      if (error instanceof Outdated && error.difference === "deleted") {
+        throw new Error("This policy was deleted while you were editing it. Copy your text to create it again.");
+      }
+      if (error instanceof Outdated && name) {
+        await onOutdated?.();
+        throw new Error(
+          "Somebody changed this policy after you opened it. Save again to overwrite that change, or discard your changes to see it.",
+        );
+      }
       const problem = problemOf(error);
       setRejected(problem);
       throw problem ? new Error("The policy was not saved, because it has an error.") : error;
     }
-    setSaved(text);
     setPreviewed(undefined);
-    if (!name) navigate(href(`/policies/view/${target}`));
+    if (name) await onOutdated?.();
+    else navigate(href(`/policies/view/${target}`));
   };
   const edit = (value: string) => {
     setText(value);

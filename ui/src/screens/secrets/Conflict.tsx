@@ -3,12 +3,12 @@ import { ConfirmDialog, Details, Segmented } from "../../components";
 import type { JsonObject } from "../../lib/json";
 import { ChangeBadge, Side } from "./Diff";
 import { compare, findConflicts, merge, valueAt } from "./draft";
-import type { Contents } from "./kv";
+import type { Base } from "./save";
 
 interface ConflictProps {
   base: JsonObject;
   mine: JsonObject;
-  theirs: Contents;
+  theirs: Base;
   onMerge: (merged: JsonObject) => void;
   onClose: () => void;
 }

@@ -3,7 +3,20 @@ import { useState } from "preact/hooks";
 import { useCapabilities, useQuery } from "../../api/query";
 import { useDraftBackup, useRestoredDraft } from "../../app/keptDraft";
 import { confirmLeaving, href, navigate, useLocation, useUnsavedWarning } from "../../app/router";
-import { Alert, Async, Button, Card, Form, Icon, Page, Segmented, TextArea, TextField, toast } from "../../components";
+import {
+  Alert,
+  Async,
+  Button,
+  Card,
+  ConfirmDialog,
+  Form,
+  Icon,
+  Page,
+  Segmented,
+  TextArea,
+  TextField,
+  toast,
+} from "../../components";
 import { formatCount } from "../../lib/format";
 import { type JsonObject, stringifyJson } from "../../lib/json";
 import { ConflictDialog } from "./Conflict";
@@ -13,7 +26,7 @@ import { compare, dataOf, isEqual, type Row, rowsOf } from "./draft";
 import { FORMATS } from "./files";
 import { parseObject } from "./files/json";
 import { ImportDialog, type ImportSource } from "./Import";
-import { announceChange, apiPath, type Contents, fullPath, type Item, isFolder, urlOf } from "./kv";
+import { announceChange, apiPath, fullPath, type Item, isFolder, urlOf } from "./kv";
 import { Rows } from "./Rows";
 import { type Base, type Method, readBase, writeUnlessChanged } from "./save";
 import { type Upload, UploadDialog } from "./Upload";
@@ -69,7 +82,7 @@ function Editor({ item, initial, method }: { item: Item; initial: Base; method: 
   const [base, setBase] = useState(restored?.base ?? initial);
   /** Rows in the key-value editor, or text in the JSON editor. */
   const [draft, setDraft] = useState<Row[] | string>(() => restored?.draft ?? rowsOf(initial.data));
-  const [conflict, setConflict] = useState<{ mine: JsonObject; theirs: Contents }>();
+  const [conflict, setConflict] = useState<{ mine: JsonObject; theirs: Base }>();
   const [source, setSource] = useState<ImportSource>(restored?.source ?? { text: "", format: "env" });
   const startsWithImport = useLocation().query.has("import") && creating && !restored;
   /** The draft's data while the import dialog is open. */
@@ -103,7 +116,7 @@ function Editor({ item, initial, method }: { item: Item; initial: Base; method: 
       setBase(theirs);
       throw new Error("The path may hold newer values, which you cannot read. Save again to replace them.");
     } else {
-      setConflict({ mine, theirs: { data: theirs.data, version: theirs.version ?? 0 } });
+      setConflict({ mine, theirs });
     }
   };
   const show = (data: JsonObject, asJson = typeof draft === "string") => {
@@ -231,7 +244,20 @@ function Editor({ item, initial, method }: { item: Item; initial: Base; method: 
           }}
         />
       )}
-      {conflict && (
+      {conflict?.theirs.missing && (
+        <ConfirmDialog
+          title="The secret is no longer at this path"
+          confirmLabel="Keep my draft as a new secret"
+          onConfirm={() => setBase(conflict.theirs)}
+          onClose={() => setConflict(undefined)}
+        >
+          <p>
+            Somebody deleted or moved {fullPath(secret)} while you were editing it, so your draft was not saved. If you
+            keep the draft and save again, all of its keys become readable at this path.
+          </p>
+        </ConfirmDialog>
+      )}
+      {conflict && !conflict.theirs.missing && (
         <ConflictDialog
           base={base.data}
           {...conflict}

@@ -1,18 +1,27 @@
 import { useState } from "preact/hooks";
 import { ConfirmDialog, Select, toast } from "../../components";
 import { download } from "../../lib/download";
+import type { JsonObject } from "../../lib/json";
 import { titleOf } from "./crumbs";
 import { FORMATS, type Format, formatFile } from "./files";
 import { shellOnlyKeys } from "./files/dotenv";
-import { type Item, readContents } from "./kv";
+import type { Item } from "./kv";
 
 const DOTENV_HINT = "Safe to source in bash. Numbers, booleans and nested values become text.";
 
-export function ExportDialog({ secret, version, onClose }: { secret: Item; version?: number; onClose: () => void }) {
+export function ExportDialog({
+  secret,
+  read,
+  onClose,
+}: {
+  secret: Item;
+  read: () => Promise<JsonObject>;
+  onClose: () => void;
+}) {
   const [format, setFormat] = useState<Format>("env");
   const save = async () => {
     const name = `${titleOf(secret)}.${format}`;
-    const { data } = await readContents(secret, version);
+    const data = await read();
     download(name, formatFile(data, format));
     const keys = format === "env" ? shellOnlyKeys(data).join(", ") : "";
     if (keys) toast(`Dotenv libraries may misread ${keys}. Source ${name} in a shell, or export JSON.`, "danger");

@@ -54,7 +54,7 @@ import {
 import { MoveDialog } from "./Move";
 import { OpenPath } from "./OpenPath";
 import { ShortPathHint } from "./ShortPathHint";
-import { useSearch } from "./search";
+import { type Match, summarize, useSearch } from "./search";
 import { foldersFirst } from "./Tree";
 
 const SEARCH_STEP = 200;
@@ -247,6 +247,12 @@ function NameTable({ folder, first }: { folder: Item; first: Listing }) {
 function SearchResults({ folder, text }: { folder: Item; text: string }) {
   const [limit, setLimit] = useState(SEARCH_STEP);
   const { matches, failures, running, more } = useSearch([folder], text, limit, "folder");
+  const [shown, setShown] = useState<Match[]>([]);
+  const described = folder.mount.versioned && !useSession()?.limitedUses;
+  const summaries = useQuery(
+    (signal) => summarize(folder.mount, described ? shown : [], signal),
+    [shown.map(({ path }) => path).join("\n")],
+  ).data;
   if (failures[0]) return <ErrorState error={failures[0].error} />;
   if (!matches.length) {
     return running ? (
@@ -264,8 +270,17 @@ function SearchResults({ folder, text }: { folder: Item; text: string }) {
         label="Search results"
         rows={matches}
         rowKey={(match) => match.path}
+        onShow={setShown}
         columns={[
-          { header: "Name", cell: (match) => <ItemLink folder={folder} name={match.path.slice(prefixLength)} /> },
+          {
+            header: "Name",
+            cell: ({ path }) => (
+              <span class="row">
+                <ItemLink folder={folder} name={path.slice(prefixLength)} />
+                <StateBadge summary={summaries?.get(path)} />
+              </span>
+            ),
+          },
           { header: "Custom metadata", secondary: true, cell: (match) => <Tags tags={match.custom_metadata ?? {}} /> },
         ]}
       />

@@ -4,6 +4,7 @@ import { useQuery } from "../../api/query";
 import { Link } from "../../app/router";
 import { useSession } from "../../app/session";
 import {
+  Alert,
   Async,
   Badge,
   Button,
@@ -23,7 +24,9 @@ import { compare } from "./draft";
 import {
   type Author,
   announceChange,
+  changeShown,
   changeVersions,
+  describeItem,
   fullPath,
   type Item,
   type Metadata,
@@ -34,10 +37,15 @@ import {
   type Version,
   writeContents,
 } from "./kv";
+import { describeDropped, readMountConfig } from "./pruning";
 import type { Can } from "./Secret";
 
 export function History({ secret, metadata, can }: { secret: Item; metadata: Metadata; can: Can }) {
-  const [dialog, setDialog] = useState<{ action: "compare" | "rollback" | "delete" | "destroy"; version: number }>();
+  const [dialog, setDialog] = useState<{
+    action: "compare" | "rollback" | "delete" | "destroy";
+    version: number;
+    shown: Metadata;
+  }>();
   const close = () => setDialog(undefined);
   const current = metadata.current_version;
   const versions = metadata.versions.toReversed();
@@ -63,7 +71,8 @@ export function History({ secret, metadata, can }: { secret: Item; metadata: Met
     const { version } = entry;
     const state = stateOf(entry);
     const reads = state === "active" && can("data", "read");
-    const open = (action: NonNullable<typeof dialog>["action"]) => () => setDialog({ action, version });
+    const open = (action: NonNullable<typeof dialog>["action"]) => () =>
+      setDialog({ action, version, shown: metadata });
     return (
       <>
         {reads && readable.length > 1 && (
@@ -91,7 +100,7 @@ export function History({ secret, metadata, can }: { secret: Item; metadata: Met
           <Button
             small
             label={`Undelete version ${version}`}
-            onClick={() => changeVersions(secret, "undelete", version)}
+            onClick={() => changeVersions(secret, metadata, "undelete", version)}
           >
             Undelete
           </Button>
@@ -101,14 +110,6 @@ export function History({ secret, metadata, can }: { secret: Item; metadata: Met
         )}
       </>
     );
-  };
-  const rollBack = async (version: number) => {
-    try {
-      await writeContents(secret, (await readContents(secret, version)).data, current);
-      toast(`Saved the data of version ${version} as a new version`);
-    } finally {
-      announceChange();
-    }
   };
   return (
     <Card
@@ -149,24 +150,20 @@ export function History({ secret, metadata, can }: { secret: Item; metadata: Met
         <CompareDialog secret={secret} readable={readable} version={dialog.version} onClose={close} />
       )}
       {dialog?.action === "rollback" && (
-        <ConfirmDialog
-          title={`Roll back to version ${dialog.version}?`}
-          confirmLabel="Roll back"
-          onConfirm={() => rollBack(dialog.version)}
-          onClose={close}
-        >
-          <p>Its data is saved as a new version, which applications then read.</p>
-        </ConfirmDialog>
+        <RollbackDialog secret={secret} shown={dialog.shown} version={dialog.version} onClose={close} />
       )}
       {dialog?.action === "delete" && (
         <ConfirmDialog
           title={`Delete version ${dialog.version}?`}
           confirmLabel="Delete"
           danger
-          onConfirm={() => changeVersions(secret, "delete", dialog.version)}
+          onConfirm={() => changeVersions(secret, dialog.shown, "delete", dialog.version)}
           onClose={close}
         >
-          <p>Applications can no longer read this version. You can undelete it later.</p>
+          <p>
+            Applications can no longer read this version of <strong>{describeItem(secret)}</strong>. You can undelete it
+            later.
+          </p>
         </ConfirmDialog>
       )}
       {dialog?.action === "destroy" && (
@@ -175,13 +172,41 @@ export function History({ secret, metadata, can }: { secret: Item; metadata: Met
           confirmLabel="Destroy"
           danger
           typed="destroy"
-          onConfirm={() => changeVersions(secret, "destroy", dialog.version)}
+          onConfirm={() => changeVersions(secret, dialog.shown, "destroy", dialog.version)}
           onClose={close}
         >
-          <p>The data of this version is removed permanently.</p>
+          <p>
+            The data of this version of <strong>{describeItem(secret)}</strong> is removed permanently.
+          </p>
         </ConfirmDialog>
       )}
     </Card>
+  );
+}
+
+function RollbackDialog(props: { secret: Item; shown: Metadata; version: number; onClose: () => void }) {
+  const { secret, shown, version, onClose } = props;
+  const limitedUses = useSession()?.limitedUses;
+  const config = useQuery(async (signal) => (limitedUses ? undefined : readMountConfig(secret.mount, signal)), []);
+  const dropped = !config.loading && describeDropped(shown, config.data);
+  const rollBack = async () => {
+    const { data } = await readContents(secret, version);
+    await changeShown(secret, shown, (options) => writeContents(secret, data, shown.current_version, options));
+    toast(`Saved the data of version ${version} as a new version`);
+    announceChange();
+  };
+  return (
+    <ConfirmDialog
+      title={`Roll back to version ${version}?`}
+      confirmLabel="Roll back"
+      onConfirm={rollBack}
+      onClose={onClose}
+    >
+      <p>
+        Its data is saved as a new version of <strong>{describeItem(secret)}</strong>, which applications then read.
+      </p>
+      {dropped && <Alert tone="warning">{dropped} That cannot be undone.</Alert>}
+    </ConfirmDialog>
   );
 }
 

@@ -1,8 +1,11 @@
 import { useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
+import { ifUnchanged, observe } from "../../api/shown";
+import { useUnsavedWarning } from "../../app/router";
 import { Async, Card, Form, LinkButton, Page, TextField, toast } from "../../components";
 import { crumbsOf } from "./crumbs";
+import { isEqual } from "./draft";
 import type { Mount } from "./kv";
 import { changedFields, type Retention, RetentionFields } from "./Retention";
 
@@ -12,7 +15,7 @@ interface Config extends Retention {
 
 export function MountSettings({ mount }: { mount: Mount }) {
   const path = `${mount.path}config`;
-  const query = useQuery((signal) => api.read<Config>(path, { signal }), []);
+  const query = useQuery((signal) => observe<Config>(path, { signal }), []);
   return (
     <Page
       title="Mount settings"
@@ -22,19 +25,19 @@ export function MountSettings({ mount }: { mount: Mount }) {
     >
       <Card>
         <Async query={query}>
-          {(config) => (
-            <ConfigForm key={config} path={path} stored={{ recovery_window: "0s", ...config }} onSaved={query.reload} />
-          )}
+          {(config) => <ConfigForm key={config} path={path} shown={config} onSaved={query.reload} />}
         </Async>
       </Card>
     </Page>
   );
 }
 
-function ConfigForm({ path, stored, onSaved }: { path: string; stored: Required<Config>; onSaved: () => void }) {
+function ConfigForm({ path, shown, onSaved }: { path: string; shown: Config; onSaved: () => void }) {
+  const stored = { recovery_window: "0s", ...shown };
   const [config, setConfig] = useState(stored);
+  useUnsavedWarning(!isEqual(config, stored));
   const save = async () => {
-    await api.write(path, changedFields(stored, config));
+    await ifUnchanged(shown, (options) => api.write(path, changedFields(stored, config), options));
     toast("Saved the settings");
     onSaved();
   };

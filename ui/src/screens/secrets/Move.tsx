@@ -1,10 +1,10 @@
 import { useEffect, useRef, useState } from "preact/hooks";
-import { api, messageOf } from "../../api/client";
+import { api, detailsOf, messageOf, type Options } from "../../api/client";
 import { describeNamespace, href, navigate } from "../../app/router";
 import { Alert, Badge, Button, Card, Dialog, Empty, Form, Segmented, Table, TextField, toast } from "../../components";
 import { formatCount } from "../../lib/format";
 import { titleOf } from "./crumbs";
-import { announceChange, apiPath, fullPath, type Item, isFolder } from "./kv";
+import { announceChange, apiPath, changeShown, describeItem, fullPath, type Item, isFolder } from "./kv";
 
 interface Result {
   source: string;
@@ -14,6 +14,31 @@ interface Result {
   notes?: string[];
 }
 
+interface Run {
+  request: string;
+  preview: boolean;
+  done: boolean;
+  previewed: Result[];
+  results: Result[];
+}
+
+interface MoveProps {
+  item: Item;
+  /** What the page showed of a secret, from `observe`. */
+  shown?: object;
+  copyOnly: boolean;
+  onClose: () => void;
+}
+
+const CONCERNS_ONE_SECRET = [
+  "ALREADY_EXISTS",
+  "CONFLICT",
+  "FAILED_PRECONDITION",
+  "INVALID_ARGUMENT",
+  "NOT_FOUND",
+  "PERMISSION_DENIED",
+];
+
 /** The API's messages never contain a secret's name. Replace their placeholder, as in "metadata/<path>". */
 function withPaths(message: string, { source, destination }: Pick<Result, "source" | "destination">): string {
   return message.replace(/(\w+) ([\w-]+\/)?<path>/g, (_, verb: string, route = "") => {
@@ -22,15 +47,15 @@ function withPaths(message: string, { source, destination }: Pick<Result, "sourc
   });
 }
 
-/** Moves or copies a secret, or a folder after a preview. Closing the dialog stops a folder between two pages. */
-export function MoveDialog({ item, copyOnly, onClose }: { item: Item; copyOnly: boolean; onClose: () => void }) {
+/** Moves or copies a secret, or a folder after a preview. Closing the dialog stops a folder between two secrets. */
+export function MoveDialog({ item, copyOnly, onClose, ...props }: MoveProps) {
   const source = fullPath(item);
   const folder = isFolder(item.path);
   const [chosen, setAction] = useState<"Move" | "Copy">("Move");
   const deletePath = apiPath(item, "metadata") + (folder ? "*" : "");
   const action = copyOnly ? "Copy" : chosen;
   const [text, setText] = useState(source);
-  const [run, setRun] = useState<{ request: string; preview: boolean; done: boolean; results: Result[] }>();
+  const [run, setRun] = useState<Run>();
   const [busy, setBusy] = useState(false);
   const closed = useRef(false);
   useEffect(
@@ -46,33 +71,68 @@ export function MoveDialog({ item, copyOnly, onClose }: { item: Item; copyOnly: 
   const shown = run?.request === request ? run : undefined;
   const verb = action === "Move" ? "moved" : "copied";
 
-  const submit = async (preview: boolean) => {
-    let results: Result[] = [];
-    let after = "";
+  const send = (body: object, options?: Options) =>
+    api.write<{ results: Result[]; next: string }>(`sys/kv/${action.toLowerCase()}`, body, options);
+  const working = async (work: () => Promise<void>) => {
+    if (busy) return;
     setBusy(true);
     try {
-      do {
-        const page = await api.write<{ results: Result[]; next: string }>(`sys/kv/${action.toLowerCase()}`, {
-          source,
-          destination,
-          preview,
-          after,
-        });
-        results = results.concat(page.results);
-        after = page.next;
-        setRun({ request, preview, results, done: !after });
-      } while (after && !closed.current);
+      await work();
     } catch (error) {
       throw new Error(withPaths(messageOf(error), { source, destination }));
     } finally {
       setBusy(false);
-      if (!preview) announceChange();
     }
-    if (preview || closed.current || results.some((result) => result.status === "failed")) return;
+  };
+  const finish = (results: Result[]) => {
+    if (closed.current || results.some((result) => result.status === "failed")) return;
     const notes = [...new Set(results.flatMap((result) => result.notes ?? []))];
     toast([`${formatCount(results.length, "secret")} ${verb}.`, ...notes].join(" "));
     onClose();
     navigate(href(`/secrets/${folder ? destination : results[0]?.destination}`));
+  };
+
+  const transferSecret = async () => {
+    let results: Result[] = [];
+    await changeShown(item, props.shown, async (options) => {
+      ({ results } = await send({ source, destination }, options));
+    });
+    announceChange();
+    finish(results);
+  };
+  const previewFolder = async () => {
+    let results: Result[] = [];
+    let after = "";
+    do {
+      const page = await send({ source, destination, preview: true, after });
+      results = results.concat(page.results);
+      after = page.next;
+      setRun({ request, preview: true, previewed: results, results, done: !after });
+    } while (after && !closed.current);
+  };
+  /** Each request names one previewed secret, so a secret that was added since then stays. */
+  const transferPreviewed = async ({ preview, previewed, results: earlier }: Run) => {
+    const results = preview ? [] : earlier.filter(({ status }) => status !== "failed");
+    const finished = new Set(results.map((result) => result.source));
+    try {
+      for (const planned of previewed.filter((result) => !finished.has(result.source))) {
+        if (closed.current) return;
+        results.push(await transferPlanned(planned));
+        setRun({ request, preview: false, previewed, results, done: results.length === previewed.length });
+      }
+    } finally {
+      announceChange();
+    }
+    finish(results);
+  };
+  const transferPlanned = async (planned: Result): Promise<Result> => {
+    if (isFolder(planned.source)) return planned; // the preview could not list it
+    try {
+      return (await send({ source: planned.source, destination: planned.destination })).results[0] ?? planned;
+    } catch (error) {
+      if (!CONCERNS_ONE_SECRET.includes(detailsOf(error).reason ?? "")) throw error;
+      return { ...planned, status: "failed", error: messageOf(error) };
+    }
   };
 
   const failed = shown?.results.filter((result) => result.status === "failed") ?? [];
@@ -83,11 +143,16 @@ export function MoveDialog({ item, copyOnly, onClose }: { item: Item; copyOnly: 
   return (
     <Dialog title={`${copyOnly ? "Copy" : "Move or copy"} ${titleOf(item)}`} wide={folder} onClose={onClose}>
       <Form
-        onSubmit={() => (busy ? undefined : submit(folder))}
+        onSubmit={() => working(folder ? previewFolder : transferSecret)}
         submitLabel={folder ? "Preview" : label}
         disabled={destination === source}
         actions={!(folder && shown) && close}
       >
+        {!folder && (
+          <p>
+            The source is <strong>{describeItem(item)}</strong>.
+          </p>
+        )}
         {!copyOnly && (
           <div>
             <Segmented label="Action" value={action} options={["Move", "Copy"]} onChange={setAction} />
@@ -113,7 +178,7 @@ export function MoveDialog({ item, copyOnly, onClose }: { item: Item; copyOnly: 
       </Form>
       {shown && folder && (
         <Form
-          onSubmit={() => (busy ? undefined : submit(false))}
+          onSubmit={() => working(() => transferPreviewed(shown))}
           submitLabel={label}
           disabled={shown.preview && !(shown.done && succeeded)}
           actions={close}

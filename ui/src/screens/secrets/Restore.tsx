@@ -1,5 +1,5 @@
 /** Point-in-time restore: a preview, which is then applied only to the secrets and versions that it showed. */
-import { CircleCheck } from "lucide";
+import { CircleCheck, SearchX } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Envelope, request, withinSession } from "../../api/client";
 import { currentNamespace, describeNamespace, Link, setQuery, useLocation } from "../../app/router";
@@ -249,10 +249,19 @@ function Results({ outcome, applied, running }: { outcome: Outcome; applied: boo
           rows={[...failed, ...changed]}
           rowKey={(result) => result.path}
           empty={
-            <Empty
-              icon={CircleCheck}
-              title={running ? "No changes so far" : applied ? "Nothing was changed" : "Nothing differs from that time"}
-            />
+            running || applied || unchanged ? (
+              <Empty
+                icon={CircleCheck}
+                title={
+                  running ? "No changes so far" : applied ? "Nothing was changed" : "Nothing differs from that time"
+                }
+              />
+            ) : (
+              <Empty icon={SearchX} title="No secret was found at this path">
+                Check its spelling. If the secrets were moved, their history is at the new path. Secrets that were
+                removed need a snapshot.
+              </Empty>
+            )
           }
           columns={[
             {

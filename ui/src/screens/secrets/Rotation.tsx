@@ -1,7 +1,8 @@
 import { RefreshCw } from "lucide";
 import { useState } from "preact/hooks";
-import { api, isNotFound } from "../../api/client";
+import { api, type Options } from "../../api/client";
 import { useQuery } from "../../api/query";
+import { deleteShown, ifAbsent, ifUnchanged, observeOrNull } from "../../api/shown";
 import { Link } from "../../app/router";
 import {
   Alert,
@@ -34,15 +35,15 @@ interface Status {
   problem: string;
 }
 
+const SETTINGS = ["enabled", "rotator", "after_days", "schedule", "window_hours"];
+
 export function Rotation({ secret, can }: { secret: Item; can: Can }) {
   const path = apiPath(secret, "rotation");
   const [confirming, setConfirming] = useState(false);
   const [inProgress, setInProgress] = useState(false);
   const query = useQuery(
     async (signal) => {
-      const status = await api
-        .read<Status>(path, { signal })
-        .catch((error) => (isNotFound(error) ? null : Promise.reject(error)));
+      const status = await observeOrNull<Status>(path, { fields: SETTINGS, signal });
       if (inProgress && !status?.step) announceChange();
       setInProgress(Boolean(status?.step));
       return status;
@@ -50,13 +51,13 @@ export function Rotation({ secret, can }: { secret: Item; can: Can }) {
     [],
     { refreshMs: inProgress ? 2000 : 0 },
   );
-  const rotate = async () => {
-    await api.write(path, { immediately: true });
+  const rotate = async (shown: Status) => {
+    await ifUnchanged(shown, (options) => api.write(path, { immediately: true }, options));
     setInProgress(true); // the rotation may end before the next read of its status
     query.reload();
   };
-  const stop = async () => {
-    await api.delete(path);
+  const stop = async (shown: Status) => {
+    await deleteShown(path, shown);
     toast("Stopped the rotation");
     query.reload();
   };
@@ -71,7 +72,7 @@ export function Rotation({ secret, can }: { secret: Item; can: Can }) {
                 status.enabled && (
                   <>
                     {can("rotation", "delete") && (
-                      <Button small onClick={stop}>
+                      <Button small onClick={() => stop(status)}>
                         Stop rotating
                       </Button>
                     )}
@@ -113,11 +114,11 @@ export function Rotation({ secret, can }: { secret: Item; can: Can }) {
               <Alert tone="neutral">This secret is not rotated, and your policies do not grant update on {path}.</Alert>
             )
           )}
-          {confirming && (
+          {confirming && status && (
             <ConfirmDialog
               title="Rotate now?"
               confirmLabel="Rotate"
-              onConfirm={rotate}
+              onConfirm={() => rotate(status)}
               onClose={() => setConfirming(false)}
             >
               <p>
@@ -144,17 +145,15 @@ function ScheduleForm({ secret, status, onSaved }: { secret: Item; status: Statu
 
   const save = async () => {
     const timing = kind === "days" ? { after_days: Number(days) } : { schedule };
-    await api.write(apiPath(secret, "rotation"), {
-      rotator,
-      ...timing,
-      window_hours: Number(windowHours) || undefined,
-      immediately: false,
-    });
+    const body = { rotator, ...timing, window_hours: Number(windowHours) || undefined, immediately: false };
+    const write = (options: Options) => api.write(apiPath(secret, "rotation"), body, options);
+    await (status ? ifUnchanged(status, write) : write({}));
     toast("Saved the schedule");
     onSaved();
   };
   const addRotator = async () => {
-    await api.write(`${rotatorsPath}/default`, { type: "password" });
+    const path = `${rotatorsPath}/default`;
+    await ifAbsent(path, (options) => api.write(path, { type: "password" }, options));
     rotators.reload();
   };
   return (

@@ -22,6 +22,7 @@ import {
   Time,
   toast,
 } from "../../components";
+import type { JsonObject } from "../../lib/json";
 import { useStore } from "../../lib/store";
 import { crumbsOf, titleOf } from "./crumbs";
 import { ExportDialog } from "./Export";
@@ -30,10 +31,14 @@ import { History } from "./History";
 import {
   announceChange,
   apiPath,
+  type Contents,
+  changeShown,
   changes,
   changeVersions,
+  describeItem,
   fullPath,
   type Item,
+  isMissing,
   type Metadata,
   parentOf,
   readContents,
@@ -58,10 +63,16 @@ const WHO_CAN_READ = "sys/access-analysis/path";
 const AUDIT_SEARCH = "sys/audit-search";
 const VIEWS = { Values: undefined, History: "history", Settings: "settings", Rotation: "rotation" };
 
+type DialogName = "share" | "export" | "move" | "delete";
+
+/** The version on the page. A dialog keeps the one that it was opened for. A field is missing if it is not known. */
+type Shown = Partial<Pick<Contents, "version" | "saved" | "shown">>;
+
 export function SecretPage({ secret }: { secret: Item }) {
   const { query } = useLocation();
   const { versioned, type } = secret.mount;
-  const [dialog, setDialog] = useState<"share" | "export" | "move" | "delete">();
+  const [dialog, setDialog] = useState<{ name: DialogName; shown: Shown }>();
+  const [listed, setListed] = useState<Shown>();
   const close = () => setDialog(undefined);
   const canOnPath = useCapabilities([...new Set(OPERATIONS.map((operation) => apiPath(secret, operation)))]);
   const can: Can = (operation, ...anyOf) => canOnPath(apiPath(secret, operation), ...anyOf);
@@ -86,6 +97,9 @@ export function SecretPage({ secret }: { secret: Item }) {
   const [current] = Object.entries(VIEWS).find(([, view]) => versioned && view === query.get("view")) ?? ["Values"];
   const latest = metadata.data?.versions.find((entry) => entry.version === metadata.data?.current_version);
   const deleted = Boolean(metadata.data?.deleted_time) || (latest && stateOf(latest) !== "active");
+  const entry = metadata.data?.versions.find((one) => one.version === (version ?? latest?.version));
+  const shown = metadata.data ? { version: entry?.version, saved: entry?.created_time, shown: metadata.data } : listed;
+  const open = (name: DialogName) => setDialog({ name, shown: shown ?? {} });
   return (
     <Page
       {...page}
@@ -94,20 +108,20 @@ export function SecretPage({ secret }: { secret: Item }) {
       actions={
         <>
           {can("data", "delete") && !deleted && (!version || version === latest?.version) && (
-            <Button icon={Trash2} label="Delete" onClick={() => setDialog("delete")} />
+            <Button icon={Trash2} label="Delete" onClick={() => open("delete")} />
           )}
           {can("data", "read") && type === "kv" && (
             <Button
               icon={FolderInput}
               label={can("metadata", "delete") ? "Move or copy" : "Copy to another path"}
-              onClick={() => setDialog("move")}
+              onClick={() => open("move")}
             />
           )}
           {can("data", "read") && (!deleted || version) && (
-            <Button icon={Download} label="Export" onClick={() => setDialog("export")} />
+            <Button icon={Download} label="Export" onClick={() => open("export")} />
           )}
           {can("data", "read") && !deleted && (
-            <Button icon={Send} onClick={() => setDialog("share")}>
+            <Button icon={Send} onClick={() => open("share")}>
               Share
             </Button>
           )}
@@ -128,7 +142,7 @@ export function SecretPage({ secret }: { secret: Item }) {
       )}
       {metadata.data?.deleted_time && <RecoveryNotice secret={secret} purgeTime={metadata.data.purge_time} />}
       {current === "Values" && (
-        <Overview key={version} secret={secret} version={version} metadata={metadata} can={can} />
+        <Overview key={version} secret={secret} version={version} metadata={metadata} can={can} onListed={setListed} />
       )}
       {current === "History" && (
         <Async query={metadata}>{(data) => data && <History secret={secret} metadata={data} can={can} />}</Async>
@@ -139,12 +153,28 @@ export function SecretPage({ secret }: { secret: Item }) {
         </Async>
       )}
       {current === "Rotation" && <Rotation secret={secret} can={can} />}
-      {dialog === "share" && <ShareDialog secret={secret} version={version} onClose={close} />}
-      {dialog === "export" && <ExportDialog secret={secret} version={version} onClose={close} />}
-      {dialog === "move" && <MoveDialog item={secret} copyOnly={!can("metadata", "delete")} onClose={close} />}
-      {dialog === "delete" && <DeleteDialog secret={secret} onClose={close} />}
+      {dialog?.name === "share" && (
+        <ShareDialog secret={secret} version={version} shown={dialog.shown.shown} onClose={close} />
+      )}
+      {dialog?.name === "export" && (
+        <ExportDialog secret={secret} read={() => readShown(secret, version, dialog.shown)} onClose={close} />
+      )}
+      {dialog?.name === "move" && (
+        <MoveDialog item={secret} shown={dialog.shown.shown} copyOnly={!can("metadata", "delete")} onClose={close} />
+      )}
+      {dialog?.name === "delete" && <DeleteDialog secret={secret} shown={dialog.shown.shown} onClose={close} />}
     </Page>
   );
+}
+
+/** Read the values of the version on the page. Throws, and reloads the page, if another one has taken its place. */
+async function readShown(secret: Item, version: number | undefined, shown: Shown): Promise<JsonObject> {
+  const contents = await readContents(secret, version);
+  if (shown.version && (contents.version !== shown.version || contents.saved !== shown.saved)) {
+    announceChange();
+    throw new Error(`The secret has changed. This page now shows version ${contents.version}; try again.`);
+  }
+  return contents.data;
 }
 
 function Missing({ secret }: { secret: Item }) {
@@ -191,13 +221,16 @@ interface OverviewProps {
   version: number | undefined;
   metadata: QueryState<Metadata | undefined>;
   can: Can;
+  /** Reports the version whose keys are listed, for a token that cannot read the metadata. */
+  onListed: (listed: Shown | undefined) => void;
 }
 
-function Overview({ secret, version, metadata, can }: OverviewProps) {
+function Overview({ secret, version, metadata, can, onListed }: OverviewProps) {
   const changeCount = useStore(changes);
   const listsKeys = secret.mount.versioned && !useSession()?.limitedUses;
   const canOnPath = useCapabilities([WHO_CAN_READ, AUDIT_SEARCH]);
   const keys = useQuery(async (signal) => (listsKeys ? readKeys(secret, version, signal) : undefined), [changeCount]);
+  useLayoutEffect(() => onListed(keys.data), [keys.data]);
   if (keys.loading || (metadata.loading && !metadata.data)) return <Loading />;
 
   const { data } = metadata;
@@ -205,14 +238,7 @@ function Overview({ secret, version, metadata, can }: OverviewProps) {
   const entry = data?.versions.find((candidate) => candidate.version === number);
   const state = entry && stateOf(entry);
   const dataPath = apiPath(secret, "data");
-  const load = async () => {
-    const contents = await readContents(secret, version);
-    if (number && contents.version !== number) {
-      announceChange();
-      throw new Error(`The secret has changed. This page now shows version ${contents.version}; try again.`);
-    }
-    return contents.data;
-  };
+  const load = () => readShown(secret, version, { version: number, saved: keys.data?.saved ?? entry?.created_time });
 
   const links = [
     [WHO_CAN_READ, "/policies/who", "Who can read this"] as const,
@@ -243,7 +269,7 @@ function Overview({ secret, version, metadata, can }: OverviewProps) {
   } else if (data?.deleted_time) {
     return null;
   } else if (entry && state !== "active" && !keys.data?.keys) {
-    const undelete = <Button onClick={() => changeVersions(secret, "undelete", entry.version)}>Undelete</Button>;
+    const undelete = <Button onClick={() => changeVersions(secret, data, "undelete", entry.version)}>Undelete</Button>;
     values = (
       <Card>
         <Empty
@@ -306,10 +332,13 @@ function Overview({ secret, version, metadata, can }: OverviewProps) {
   );
 }
 
-function DeleteDialog({ secret, onClose }: { secret: Item; onClose: () => void }) {
+function DeleteDialog({ secret, shown, onClose }: { secret: Item; shown?: object; onClose: () => void }) {
   const { versioned } = secret.mount;
   const remove = async () => {
-    await api.delete(apiPath(secret, "data"));
+    const path = apiPath(secret, "data");
+    // A page without versions has read nothing, and the API also confirms the deletion of a missing secret.
+    if (!versioned && (await isMissing(secret))) throw new Error(`No secret has the path ${fullPath(secret)}.`);
+    await changeShown(secret, shown, (options) => api.delete(path, options));
     toast(`Deleted ${fullPath(secret)}`);
     if (!versioned) {
       noteOpened(fullPath(secret), false);
@@ -327,6 +356,7 @@ function DeleteDialog({ secret, onClose }: { secret: Item; onClose: () => void }
       onClose={onClose}
     >
       <p>
+        This deletes <strong>{describeItem(secret)}</strong>.{" "}
         {versioned
           ? "Applications can no longer read the current version. You can undelete it later."
           : "This engine keeps no history, so the secret is removed permanently."}

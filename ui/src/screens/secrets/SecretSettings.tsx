@@ -1,10 +1,22 @@
 import { useState } from "preact/hooks";
 import { api } from "../../api/client";
-import { href, navigate } from "../../app/router";
+import { ifUnchanged, Outdated } from "../../api/shown";
+import { href, navigate, useUnsavedWarning } from "../../app/router";
 import { Alert, Button, Card, ConfirmDialog, Form, TextField, toast } from "../../components";
 import { titleOf } from "./crumbs";
-import { dataOf, isEqual, merge, rowsOf } from "./draft";
-import { announceChange, apiPath, fullPath, type Item, type Metadata, parentOf, readMetadata, urlOf } from "./kv";
+import { dataOf, findConflicts, isEqual, merge, rowsOf } from "./draft";
+import {
+  announceChange,
+  apiPath,
+  changeShown,
+  describeItem,
+  fullPath,
+  type Item,
+  type Metadata,
+  parentOf,
+  readMetadata,
+  urlOf,
+} from "./kv";
 import { changedFields, RetentionFields } from "./Retention";
 import { Rows } from "./Rows";
 import type { Can } from "./Secret";
@@ -13,21 +25,37 @@ export function SecretSettings({ secret, metadata, can }: { secret: Item; metada
   const { description, max_versions, delete_version_after, cas_required, tags } = metadata;
   const stored = { description, max_versions, delete_version_after, cas_required };
   const [settings, setSettings] = useState(stored);
-  const [rows, setRows] = useState(() => rowsOf(tags));
+  const [initialRows] = useState(() => rowsOf(tags));
+  const [rows, setRows] = useState(initialRows);
   const [removing, setRemoving] = useState(false);
   const path = apiPath(secret, "metadata");
   const writable = can("metadata", "update");
 
+  const unsaved = !isEqual(settings, stored) || rows !== initialRows;
+  useUnsavedWarning(unsaved);
+
   const save = async () => {
     const custom = dataOf(rows);
-    // The API replaces all custom metadata, so apply the edits to the current entries and not to those on the screen.
-    const merged = isEqual(custom, tags) ? undefined : merge(tags, custom, (await readMetadata(secret)).tags, []);
-    await api.write(path, { ...changedFields(stored, settings), custom_metadata: merged });
+    const changed = changedFields(stored, settings);
+    // A new version is no conflict, and neither is a change to a setting that this form leaves alone.
+    const current = await readMetadata(secret);
+    const isOverwritten = (name: string) =>
+      !isEqual(current[name as keyof typeof stored], stored[name as keyof typeof stored]);
+    if (
+      current.id !== metadata.id ||
+      Object.keys(changed).some(isOverwritten) ||
+      findConflicts(tags, custom, current.tags).length
+    ) {
+      throw new Outdated("changed", fullPath(secret));
+    }
+    // The API replaces all custom metadata, so apply the edits to the current entries.
+    const custom_metadata = isEqual(custom, tags) ? undefined : merge(tags, custom, current.tags, []);
+    await ifUnchanged(current, (options) => api.write(path, { ...changed, custom_metadata }, options));
     toast("Saved the settings");
     announceChange();
   };
   const remove = async () => {
-    await api.delete(path);
+    await changeShown(secret, metadata, (options) => api.delete(path, options));
     toast(`Removed ${fullPath(secret)}`);
     navigate(href(parentOf(urlOf(secret))));
     announceChange();
@@ -72,7 +100,10 @@ export function SecretSettings({ secret, metadata, can }: { secret: Item; metada
           onConfirm={remove}
           onClose={() => setRemoving(false)}
         >
-          <p>All versions are removed. This is permanent, unless the mount has a recovery window.</p>
+          <p>
+            All versions of <strong>{describeItem(secret)}</strong> are removed. This is permanent, unless the mount has
+            a recovery window.
+          </p>
         </ConfirmDialog>
       )}
     </>

@@ -1,6 +1,7 @@
 /** Sharing by response wrapping: a token that reveals a secret once. The token is never part of a link. */
 import { useState } from "preact/hooks";
 import { api, type Envelope, request, type WrapInfo } from "../../api/client";
+import { isCheckable, requireUnchanged } from "../../api/shown";
 import { href } from "../../app/router";
 import { ShownOnce } from "../../app/ShownOnce";
 import { useSession } from "../../app/session";
@@ -22,7 +23,7 @@ import {
 import { isJsonObject, type JsonObject } from "../../lib/json";
 import { titleOf } from "./crumbs";
 import { dataOf, newRow } from "./draft";
-import { apiPath, type Item } from "./kv";
+import { apiPath, changeShown, type Item, nameOf } from "./kv";
 import { Rows } from "./Rows";
 import { Values } from "./Values";
 
@@ -70,17 +71,30 @@ function WrappingToken({ info }: { info: WrapInfo }) {
   );
 }
 
+interface ShareProps {
+  secret: Item;
+  version?: number;
+  /** What the page showed of the secret, from `observe`. */
+  shown?: object;
+  onClose: () => void;
+}
+
 /** Shares a stored secret. The node wraps the response, so the values never reach this browser. */
-export function ShareDialog({ secret, version, onClose }: { secret: Item; version?: number; onClose: () => void }) {
+export function ShareDialog({ secret, version, shown, onClose }: ShareProps) {
   const [ttl, setTtl] = useState("1h");
   const [info, setInfo] = useState<WrapInfo>();
-  const share = async () => setInfo(await wrap("GET", apiPath(secret, "data"), ttl, { query: { version } }));
+  const share = async () => {
+    const wrapped = await wrap("GET", apiPath(secret, "data"), ttl, { query: { version } });
+    // A read takes no precondition. Nobody else has the token, so it is enough to check before showing it.
+    await changeShown(secret, undefined, async () => shown && isCheckable(shown) && requireUnchanged(shown));
+    setInfo(wrapped);
+  };
   return (
     <Dialog title={`Share ${titleOf(secret)}`} onClose={onClose}>
       {info ? (
         <WrappingToken info={info} />
       ) : (
-        <Form onSubmit={share} submitLabel="Create token" onCancel={onClose}>
+        <Form respondsOnce onSubmit={share} submitLabel="Create token" onCancel={onClose}>
           <p>Create a token that reveals all keys of {version ? `version ${version}` : "this secret"} once.</p>
           <Select label="Valid for" value={ttl} options={LIFETIMES} onChange={setTtl} />
         </Form>
@@ -111,7 +125,7 @@ export function Share() {
             </div>
           </>
         ) : (
-          <Form onSubmit={share} submitLabel="Create token">
+          <Form respondsOnce onSubmit={share} submitLabel="Create token">
             <Rows rows={rows} onChange={setRows} />
             <div class="narrow-field">
               <Select label="Valid for" value={ttl} options={LIFETIMES} onChange={setTtl} />
@@ -135,6 +149,10 @@ function valuesOf({ data, auth }: Envelope<JsonObject | null>, { creation_path }
   return isVersion && isJsonObject(data.data) ? data.data : (data ?? auth ?? {});
 }
 
+/** A secret is named after the file that was uploaded to it. */
+const fileNameOf = (lookup?: Lookup): string | undefined =>
+  lookup && !lookup.creation_path.startsWith("sys/") ? nameOf(lookup.creation_path) : undefined;
+
 export function Unwrap() {
   const [token, setToken] = useState("");
   const [lookup, setLookup] = useState<Lookup>();
@@ -156,7 +174,12 @@ export function Unwrap() {
       {values ? (
         <ShownOnce>
           <Alert tone="warning">The token is now used up. Copy what you need before you leave this page.</Alert>
-          <Values title="Shared values" keys={Object.keys(values)} load={async () => values} />
+          <Values
+            title="Shared values"
+            keys={Object.keys(values)}
+            load={async () => values}
+            fileName={fileNameOf(lookup)}
+          />
         </ShownOnce>
       ) : (
         <Card>

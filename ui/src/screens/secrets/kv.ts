@@ -1,6 +1,7 @@
 /** The API of the engines that store key-value secrets: KV versions 1 and 2, and the cubbyhole. */
-import { ApiError, api, isNotFound } from "../../api/client";
-import { currentNamespace } from "../../app/router";
+import { ApiError, api, isDenied, isNotFound, type Options } from "../../api/client";
+import { ifUnchanged, Outdated, observe } from "../../api/shown";
+import { currentNamespace, describeNamespace } from "../../app/router";
 import { session } from "../../app/session";
 import type { JsonObject } from "../../lib/json";
 import { Store } from "../../lib/store";
@@ -46,6 +47,10 @@ export interface Metadata {
 export interface Contents {
   data: JsonObject;
   version: number;
+  /** When the version was saved. It tells the versions of a secret from those of a former one at its path. */
+  saved?: string;
+  /** The response, for `ifUnchanged`. A secret that is missing or deleted has none. */
+  shown?: object;
 }
 
 export interface Listing {
@@ -63,6 +68,8 @@ export const changes = new Store(0);
 export const announceChange = (): void => changes.set(changes.value + 1);
 
 export const fullPath = ({ mount, path }: Item): string => mount.path + path;
+/** Return the path and the namespace, for a question before a change. */
+export const describeItem = (item: Item): string => `${fullPath(item)} in ${describeNamespace()}`;
 export const isFolder = (path: string): boolean => path === "" || path.endsWith("/");
 export const parentOf = (path: string): string => path.slice(0, path.slice(0, -1).lastIndexOf("/") + 1);
 export const nameOf = (path: string): string => path.slice(parentOf(path).length);
@@ -127,6 +134,18 @@ export function listFolder(folder: Item, after = ""): Promise<Listing> {
   return listing;
 }
 
+/** Return whether a secret is known not to exist. It reads the values only if the token may not list the folder. */
+export async function isMissing(secret: Item): Promise<boolean> {
+  try {
+    return !(await api.list(apiPath({ ...secret, path: parentOf(secret.path) }, "metadata"))).keys.includes(
+      nameOf(secret.path),
+    );
+  } catch (error) {
+    if (!isDenied(error)) throw error;
+    return readContents(secret).then(() => false, isNotFound);
+  }
+}
+
 export interface Summary extends Pick<Metadata, "id" | "deleted_time" | "description"> {
   name: string;
   current: (Version & { has_value: boolean }) | null;
@@ -156,7 +175,7 @@ function* batchesOf(names: string[]): Generator<string[]> {
 }
 
 export function readMetadata(secret: Item, signal?: AbortSignal): Promise<Metadata> {
-  return api.read<Metadata>(apiPath(secret, "metadata"), { query: { details: true }, signal });
+  return observe<Metadata>(apiPath(secret, "metadata"), { query: { details: true }, signal });
 }
 
 export interface Author {
@@ -179,14 +198,17 @@ export function readAuthors(secret: Item, signal: AbortSignal): Promise<Authors>
 
 /** Read a version's key names without its values. A deleted version has no names. */
 export async function readKeys(secret: Item, version: number | undefined, signal: AbortSignal) {
-  const { subkeys, metadata } = await api.read<{ subkeys: JsonObject | null; metadata: Version }>(
-    apiPath(secret, "subkeys"),
-    {
-      query: { version, depth: 1 },
-      signal,
-    },
-  );
-  return { keys: subkeys ? Object.keys(subkeys) : undefined, version: metadata.version };
+  const shown = await observe<{ subkeys: JsonObject | null; metadata: Version }>(apiPath(secret, "subkeys"), {
+    query: { version, depth: 1 },
+    signal,
+  });
+  const { subkeys, metadata } = shown;
+  return {
+    keys: subkeys ? Object.keys(subkeys) : undefined,
+    version: metadata.version,
+    saved: metadata.created_time,
+    shown,
+  };
 }
 
 /** Read the current version's keys at every depth, with null for each value. A deleted version has none. */
@@ -197,12 +219,16 @@ export async function readKeyTree(secret: Item, signal: AbortSignal): Promise<Js
 /** Read a version's values. Call this only when the user asks for them: the audit log records it as their read. */
 export async function readContents(secret: Item, version?: number, signal?: AbortSignal): Promise<Contents> {
   const path = apiPath(secret, "data");
-  if (!secret.mount.versioned) return { data: await api.read(path, { signal }), version: 0 };
-  const { data, metadata } = await api.read<{ data: JsonObject; metadata: Version }>(path, {
+  if (!secret.mount.versioned) {
+    const data = await observe(path, { signal });
+    return { data, version: 0, shown: data };
+  }
+  const shown = await observe<{ data: JsonObject; metadata: Version }>(path, {
+    fields: ["data"], // `cas` covers the version
     query: { version },
     signal,
   });
-  return { data, version: metadata.version };
+  return { data: shown.data, version: shown.metadata.version, saved: shown.metadata.created_time, shown };
 }
 
 /** Read what an edit starts from. A secret that is missing or deleted has no keys. */
@@ -221,19 +247,33 @@ export async function writeContents(
   secret: Item,
   data: JsonObject,
   cas: number | undefined,
-  signal?: AbortSignal,
+  options?: Options,
 ): Promise<void> {
   const body = secret.mount.versioned ? { data, options: { cas } } : data;
-  await api.write(apiPath(secret, "data"), body, { withRequestId: true, signal });
+  await api.write(apiPath(secret, "data"), body, { ...options, withRequestId: true });
 }
 
 /** Write a file, whose data is from `dataOfBytes`, as bytes. The AWS gateway writes a SecretBinary in the same way. */
-export async function writeBinary(secret: Item, data: JsonObject, cas: number | undefined): Promise<void> {
-  await api.write(apiPath(secret, "data"), { binary: data.value_base64, options: { cas } }, { withRequestId: true });
+export async function writeBinary(
+  secret: Item,
+  data: JsonObject,
+  cas: number | undefined,
+  options: Options,
+): Promise<void> {
+  await api.write(
+    apiPath(secret, "data"),
+    { binary: data.value_base64, options: { cas } },
+    { ...options, withRequestId: true },
+  );
 }
 
-export async function patchContents(secret: Item, patch: JsonObject, cas: number | undefined): Promise<void> {
-  await api.patch(apiPath(secret, "data"), { data: patch, options: { cas } }, { withRequestId: true });
+export async function patchContents(
+  secret: Item,
+  patch: JsonObject,
+  cas: number | undefined,
+  options: Options,
+): Promise<void> {
+  await api.patch(apiPath(secret, "data"), { data: patch, options: { cas } }, { ...options, withRequestId: true });
 }
 
 export const isCasConflict = (error: unknown): boolean =>
@@ -245,7 +285,30 @@ export function stateOf({ destroyed, deletion_time }: Version): "active" | "dele
   return deletion_time && Date.parse(deletion_time) <= Date.now() + 60_000 ? "deleted" : "active";
 }
 
-export async function changeVersions(secret: Item, action: "delete" | "undelete" | "destroy", version: number) {
-  await api.write(apiPath(secret, action), { versions: [version] });
+/** Change a secret unless it differs from what the page showed, if anything. The page then reloads in either case. */
+export async function changeShown(
+  secret: Item,
+  shown: object | undefined,
+  write: (options: Options) => Promise<unknown>,
+) {
+  try {
+    await (shown ? ifUnchanged(shown, write) : write({}));
+  } catch (error) {
+    if (!(error instanceof Outdated || isCasConflict(error))) throw error;
+    announceChange();
+    throw new Error(describeOutdated(secret));
+  }
+}
+
+export const describeOutdated = (secret: Item): string =>
+  `${fullPath(secret)} has changed after this page showed it, so nothing was done. Check the page, and start again.`;
+
+export async function changeVersions(
+  secret: Item,
+  shown: Metadata | undefined,
+  action: "delete" | "undelete" | "destroy",
+  version: number,
+) {
+  await changeShown(secret, shown, (options) => api.write(apiPath(secret, action), { versions: [version] }, options));
   announceChange();
 }

@@ -2,7 +2,18 @@ import { useEffect, useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useStore } from "../../lib/store";
 import { matchesFilter } from "../../lib/text";
-import { apiPath, changes, fullPath, type Item, withoutRoute } from "./kv";
+import {
+  apiPath,
+  changes,
+  fullPath,
+  type Item,
+  type Mount,
+  nameOf,
+  parentOf,
+  readSummaries,
+  type Summary,
+  withoutRoute,
+} from "./kv";
 
 const DEBOUNCE_MS = 200;
 
@@ -46,6 +57,17 @@ async function readPage(
   if (search) return api.read(path, { query: { ...query, list: true, search }, signal });
   const { keys } = await api.list(path, { query: { ...query, recursive: true }, signal });
   return { matches: keys.map((key) => ({ path: key, custom_metadata: null })), next: keys[query.limit - 1] ?? "" };
+}
+
+/** Read the state of some matches in one mount, by path. It takes a request for each of their folders. */
+export async function summarize(mount: Mount, matches: Match[], signal: AbortSignal): Promise<Map<string, Summary>> {
+  const summaries = new Map<string, Summary>();
+  for (const parent of new Set(matches.map(({ path }) => parentOf(path)))) {
+    const names = matches.filter(({ path }) => parentOf(path) === parent).map(({ path }) => nameOf(path));
+    const found = await readSummaries({ mount, path: parent.slice(mount.path.length) }, names, signal);
+    for (const summary of found) summaries.set(parent + summary.name, summary);
+  }
+  return summaries;
 }
 
 function containsAll({ path, custom_metadata }: Match, words: string[]): boolean {

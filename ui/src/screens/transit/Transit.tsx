@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { type Grant, grantedNames, readGrants } from "../../api/access";
 import { api, isDenied } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
+import { deleteShown, ifUnchanged, observe } from "../../api/shown";
 import { Link, setQuery, useLocation } from "../../app/router";
 import {
   Allowed,
@@ -28,7 +29,7 @@ import {
 import { formatDuration } from "../../lib/format";
 import type { JsonObject } from "../../lib/json";
 import { matchesFilter } from "../../lib/text";
-import { GeneratedForm, requireAbsent } from "../generated/ObjectForm";
+import { GeneratedForm } from "../generated/ObjectForm";
 import { MountScreen } from "../mounts/MountScreen";
 import { type Action, KeyActions } from "./KeyActions";
 
@@ -60,6 +61,11 @@ export function Transit() {
       {({ name }) => (key ? <KeyPage key={key} mount={name} name={key} /> : <KeyList mount={name} />)}
     </MountScreen>
   );
+}
+
+function checkName(name: string): void {
+  if (!name.trim()) throw new Error("A name cannot be blank.");
+  if (name.includes("/")) throw new Error('A name here cannot contain "/".');
 }
 
 function grantedKeys(grants: Grant[], mount: string): string[] {
@@ -130,7 +136,7 @@ function KeyList({ mount }: { mount: string }) {
             mount={mount}
             template="keys/{name}"
             path={path}
-            check={() => requireAbsent(path)}
+            check={() => checkName(newName)}
             onSaved={() => open(newName.trim())}
             onCancel={close}
           >
@@ -152,7 +158,7 @@ function actionsOf(key: Key | undefined): Action[] {
 
 function KeyPage({ mount, name }: { mount: string; name: string }) {
   const path = `${mount}/keys/${name}`;
-  const stored = useQuery((signal) => api.read<Key>(path, { signal }), [path]);
+  const stored = useQuery((signal) => observe<Key>(path, { signal }), [path]);
   const [configuring, setConfiguring] = useState(false);
   const key = stored.data;
   const pathOf = (action: Action) => `${mount}/${action.toLowerCase()}/${name}`;
@@ -160,13 +166,13 @@ function KeyPage({ mount, name }: { mount: string; name: string }) {
   const uses = actionsOf(key).filter((action) => can(pathOf(action), "create", "update"));
   // A policy often allows encryption with a key that it does not allow to read.
   const isUseOnly = isDenied(stored.error) && uses.length > 0;
-  const rotate = async () => {
-    await api.write(`${path}/rotate`);
+  const rotate = async (shown: Key) => {
+    await ifUnchanged(shown, (options) => api.write(`${path}/rotate`, {}, options));
     toast(`Rotated ${name}`);
     stored.reload();
   };
-  const remove = async () => {
-    await api.delete(path);
+  const remove = async (shown: Key) => {
+    await deleteShown(path, shown);
     toast(`Deleted ${name}`);
     open("");
   };
@@ -177,7 +183,13 @@ function KeyPage({ mount, name }: { mount: string; name: string }) {
   const actions = key && (
     <>
       <Allowed path={`${path}/rotate`}>
-        <ConfirmButton danger={false} icon={RotateCw} action="Rotate" question={`Rotate ${name}?`} onConfirm={rotate}>
+        <ConfirmButton
+          danger={false}
+          icon={RotateCw}
+          action="Rotate"
+          question={`Rotate ${name}?`}
+          onConfirm={() => rotate(key)}
+        >
           <p>
             New data is encrypted or signed with version {key.latest_version + 1}. Older versions still decrypt and
             verify.
@@ -191,7 +203,13 @@ function KeyPage({ mount, name }: { mount: string; name: string }) {
       </Allowed>
       {key.deletion_allowed && (
         <Allowed path={path} needs={[["delete"]]}>
-          <ConfirmButton icon={Trash2} action="Delete" question={`Delete ${name}?`} typed={name} onConfirm={remove}>
+          <ConfirmButton
+            icon={Trash2}
+            action="Delete"
+            question={`Delete ${name}?`}
+            typed={name}
+            onConfirm={() => remove(key)}
+          >
             <p>Data that this key has encrypted can no longer be decrypted.</p>
           </ConfirmButton>
         </Allowed>

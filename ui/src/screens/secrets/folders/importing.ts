@@ -1,19 +1,21 @@
-import { ApiError, api, isDenied, isNotFound } from "../../../api/client";
+import { ApiError, isDenied, isNotFound, type Options } from "../../../api/client";
+import { ifAbsent, ifUnchanged, Outdated } from "../../../api/shown";
 import type { JsonObject } from "../../../lib/json";
 import { compare, isEqual } from "../draft";
-import { type Item, isCasConflict, type Metadata, readContents, readMetadata, writeContents } from "../kv";
+import { apiPath, type Item, isCasConflict, readContents, readMetadata, writeContents } from "../kv";
+import { describeDropped, type MountConfig, readMountConfig } from "../pruning";
 import { below, type Job, type Outcome } from "./job";
 
-const MAX_VERSIONS_DEFAULT = 10;
 const CONFLICT = "It has changed since the preview, and was not overwritten.";
 
-interface MountConfig {
-  max_versions: number;
-  azure_vault?: boolean;
+interface Stored {
+  data?: JsonObject;
+  version: number;
+  shown?: object;
 }
 
 /** Read a secret. One that is missing or deleted has no data. */
-async function readStored(job: Job, secret: Item): Promise<{ data?: JsonObject; version: number }> {
+async function readStored(job: Job, secret: Item): Promise<Stored> {
   try {
     return await readContents(secret, undefined, job.signal);
   } catch (error) {
@@ -23,28 +25,14 @@ async function readStored(job: Job, secret: Item): Promise<{ data?: JsonObject; 
   }
 }
 
-const unlessDenied = (error: unknown): undefined => {
-  if (!isDenied(error)) throw error;
-};
-
-/** Return the versions whose data the next write removes. In Vault mode, the mount's limit can keep some of them. */
-function droppedVersions({ versions, current_version }: Metadata, kept: number): number[] {
-  const newest = versions.at(-1)?.version ?? 0;
-  const isLabeled = (stages: string[]) => stages.some((stage) => stage !== "AWSCURRENT" && stage !== "AWSPREVIOUS");
-  return versions
-    .filter(({ version, destroyed, stages }) => version <= newest + 1 - kept && !destroyed && !isLabeled(stages))
-    .map(({ version }) => version)
-    .filter((version) => version !== current_version || version === newest);
-}
-
-async function describeDropped(job: Job, secret: Item, config: MountConfig | undefined): Promise<string | undefined> {
+async function warnOfDropped(job: Job, secret: Item, config: MountConfig | undefined): Promise<string | undefined> {
   if (config?.azure_vault) return undefined;
-  const metadata = await readMetadata(secret, job.signal).catch(unlessDenied);
-  if (!metadata) return "Old versions may be dropped: you cannot read the secret's metadata.";
-  const kept = metadata.max_versions || (config && (config.max_versions || MAX_VERSIONS_DEFAULT));
-  if (!kept) return `Old versions may be dropped: you cannot read ${secret.mount.path}config.`;
-  const dropped = droppedVersions(metadata, kept);
-  return dropped.length ? `Drops version${dropped.length > 1 ? "s" : ""} ${dropped.join(", ")}.` : undefined;
+  try {
+    return describeDropped(await readMetadata(secret, job.signal), config);
+  } catch (error) {
+    if (!isDenied(error)) throw error;
+    return "Old versions may be dropped: you cannot read the secret's metadata.";
+  }
 }
 
 function describeKeys(older: JsonObject, newer: JsonObject): string {
@@ -59,22 +47,29 @@ function describeKeys(older: JsonObject, newer: JsonObject): string {
 }
 
 /** Return a write that fails if the secret no longer has the previewed version and data. */
-function writerOf(secret: Item, data: JsonObject, expected: { data?: JsonObject; version: number }, status: string) {
+function writerOf(secret: Item, data: JsonObject, expected: Stored, status: string) {
   const { versioned } = secret.mount;
   return async (job: Job): Promise<string> => {
-    // Check-and-set misses a deletion and a recreated secret, and a mount without versions has none.
-    const before = versioned && !expected.version ? expected : await readStored(job, secret);
-    if (isEqual(before.data, data)) return "unchanged";
-    if (!isEqual(before.data, expected.data)) throw new ApiError(409, CONFLICT);
+    const write = (options: Options) =>
+      writeContents(secret, data, versioned ? expected.version : undefined, { ...options, signal: job.signal });
     try {
-      await writeContents(secret, data, versioned ? expected.version : undefined, job.signal);
+      if (expected.shown) await ifUnchanged(expected.shown, write);
+      else await (versioned && !expected.version ? write({}) : ifStillMissing(job, secret, write));
       return status;
     } catch (error) {
-      if (!isCasConflict(error)) throw error;
+      if (!(error instanceof Outdated || isCasConflict(error))) throw error;
     }
     if (isEqual((await readStored(job, secret)).data, data)) return "unchanged";
     throw new ApiError(409, CONFLICT);
   };
+}
+
+/** A deleted version's secret exists for `ifAbsent`, and `cas` misses an undeletion. */
+async function ifStillMissing(job: Job, secret: Item, write: (options: Options) => Promise<void>): Promise<void> {
+  const path = apiPath(secret, "data");
+  if (!secret.mount.versioned) return ifAbsent(path, write);
+  if ((await readStored(job, secret)).data) throw new Outdated("exists", path);
+  return write({});
 }
 
 /** Compare a document's secrets with the stored ones. `overwrite` applies to a mount without versions. */
@@ -84,10 +79,8 @@ export async function planImport(
   secrets: [name: string, data: JsonObject][],
   overwrite: boolean,
 ): Promise<Outcome[]> {
-  const { versioned, path } = folder.mount;
-  const config = versioned
-    ? await api.read<MountConfig>(`${path}config`, { signal: job.signal }).catch(unlessDenied)
-    : undefined;
+  const { versioned } = folder.mount;
+  const config = versioned ? await readMountConfig(folder.mount, job.signal) : undefined;
   return job.plan(
     secrets.map(([name, data]) => ({ name, data })),
     async ({ name, data }) => {
@@ -103,7 +96,7 @@ export async function planImport(
         name,
         status: stored.data ? "update" : "create",
         note,
-        warning: stored.version ? await describeDropped(job, secret, config) : lost,
+        warning: stored.version ? await warnOfDropped(job, secret, config) : lost,
         change: writerOf(secret, data, stored, stored.data ? "updated" : "created"),
       };
     },
