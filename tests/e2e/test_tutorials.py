@@ -22,7 +22,7 @@ from support.processes.running import eventually_passes
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("root", "ip")]
 
-READ_SECRET = 'curl -s -o /dev/null -w "%{http_code}" "$HOLDFAST_ADDR/v1/secret/data/shop/db" -H "X-Vault-Token: "'
+READ_SECRET = 'curl -s -o /dev/null -w "%{http_code}" "$HOLDFAST_ADDR/v1/secret/data/shop/prod" -H "X-Vault-Token: "'
 
 
 class Tutorial:
@@ -71,5 +71,4 @@ def test_first_application_tutorial(tutorial: Tutorial) -> None:
     tutorial.follow(rest)
     tutorial.check("holdfast write auth/token/renew-self increment=1s", "…")
     eventually_passes(partial(tutorial.check, READ_SECRET + "$HOLDFAST_TOKEN", "403"), "the login expires")
-    tutorial.check(READ_SECRET + "$APP_TOKEN", "200")
-    tutorial.check("env -u HOLDFAST_TOKEN python3 app.py", "Connecting as shop with version 2 of the password\n…")
+    tutorial.check("env -u HOLDFAST_TOKEN python3 app.py", "The theme is dark")
