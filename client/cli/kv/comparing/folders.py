@@ -46,7 +46,7 @@ def _walk(folders: _Sides, prefix: str, listed: _Listed, total: Comparison) -> I
     for folder, is_listed in zip(folders, listed, strict=True):
         path = f"{folder.locate(prefix).path}/"
         try:
-            names, may_hide = folder._list(prefix) if is_listed else ([], False)  # noqa: SLF001
+            names, may_hide = folder.list_keys(prefix) if is_listed else ([], False)
         except (PermissionDenied, FailedPrecondition) as error:
             total.failures[path] = _describe(error)
             continue

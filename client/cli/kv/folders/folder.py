@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.client.cli.app import App
 from holdfast.client.cli.input.paths import PathUse, check_paths
 from holdfast.client.cli.kv.folders.report import Result, attempting
-from holdfast.client.cli.kv.paths import locate, short_path_hint
+from holdfast.client.cli.kv.paths import locate, require_kv, short_path_hint
 from holdfast.client.cli.kv.requests import SecretLocation
 from holdfast.client.cli.output.progress import ProgressLine
 from holdfast.client.local_errors import LocalError
@@ -54,7 +54,7 @@ class Folder:
         """
         names: list[str] = []
         failures: list[Result] = []
-        keys, may_hide = self._list("")
+        keys, may_hide = self.list_keys("")
         if not keys:
             hint = short_path_hint(self.location)
             raise NotFound(f"no secrets exist below {self.location.path}/. {hint}".rstrip())
@@ -65,7 +65,7 @@ class Folder:
                 names.append(key)
                 continue
             with attempting(Result(f"{self.locate(key).path}/", "list")) as result:
-                below, is_filtered = self._list(key)
+                below, is_filtered = self.list_keys(key)
                 keys += below
                 may_hide |= is_filtered
             if result.error:
@@ -79,7 +79,7 @@ class Folder:
             )
         return sorted(names), failures
 
-    def _list(self, prefix: str) -> tuple[list[str], bool]:
+    def list_keys(self, prefix: str) -> tuple[list[str], bool]:
         """Return the keys of a subfolder, and whether a list filter may have hidden others."""
         path = self.locate(prefix).api_path("metadata")
         parameters: dict[str, Any] = {"limit": _PAGE_SIZE, "more": True}
@@ -122,10 +122,7 @@ def open_folder(app: App, mount: str, path: str, use: PathUse = PathUse.RECURSIV
         raise LocalError("this command sends many requests, so it does not support -wait-for-approval.")
     with app.quiet_client() as client:
         location = locate(app, client, mount, path, whole_mount=True)
-        if not location.versioned:
-            described = client.logical.read(f"sys/internal/ui/mounts/{location.mount}").data or {}
-            if described["type"] not in ("kv", "generic"):
-                raise LocalError(f"{location.mount}/ is not a KV mount. Specify a folder of one.", field="path")
+        require_kv(client, location)
         yield Folder(client, location)
 
 

@@ -122,6 +122,14 @@ def test_promote_writes_nothing_for_a_missing_key_or_layer(holdfast: Holdfast, s
     assert shop.path("misspelled") in holdfast(f"{PROMOTE} FEATURE", code=2)
 
 
+def test_promote_that_awaits_approval_does_not_succeed(holdfast: Holdfast, shop: Shop) -> None:
+    held = APPROVAL.replace('"f" {', '"f" { controlled_capabilities = ["update"]\n')
+    token = shop.log_in({"data/prod": f'capabilities = ["read", "update"]\n{held}'})
+    ended = holdfast.run(f"{PROMOTE} FEATURE", HOLDFAST_TOKEN=token)
+    assert (ended.code, "+ FEATURE" in ended.out, "Wrote" in ended.out) == (6, True, False)
+    assert shop.get("prod") == {"DB": "prod-db"}
+
+
 @pytest.mark.parametrize("denied", ["data/*", "subkeys/*"])
 def test_check_fails_for_a_missing_variable(holdfast: Holdfast, shop: Shop, denied: str) -> None:
     token = {"HOLDFAST_TOKEN": shop.log_in({denied: DENY})}
