@@ -45,6 +45,7 @@ _LIMIT = Integer("Maximum number of items in each list of the response.", minimu
 _PATH: Mapping[str, Field] = {
     "path": Text("Path or folder to check, such as secret/app/db. It may begin with child namespaces.", required=True),
     "operation": Text("Operation to check.", default="read", choices=tuple(Operation)),
+    "person": Text("Name, email address or entity ID of the only person to check."),
     "limit": _LIMIT,
     "timeout": TIMEOUT,
 }

@@ -13,7 +13,7 @@ from holdfast.core.access.holders import KINDS, Holder, list_holders
 from holdfast.core.access.other_denials import find_network_rule, find_restriction
 from holdfast.core.access.verdicts import Judge, Verdict, load_rules
 from holdfast.core.audit_search.parameters import requested_timeout_s
-from holdfast.core.identity.names import add_names
+from holdfast.core.identity.names import Person, add_names, find_person
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation
@@ -39,9 +39,10 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
     found: dict[str, list[dict[str, Any]]] = {kind: [] for kind in KINDS}
     totals, problems = dict.fromkeys(KINDS, 0), list[str]()
     judges = _Judges(services, ctx, txn, routes, question, operation)
+    person = await find_person(txn, ctx.caller.scope, ctx.scope, ctx.data["person"]) if ctx.data["person"] else None
     async with aclosing(list_holders(services, ctx, txn, target.scope, deadline, problems)) as holders:
         async for holder in holders:
-            if verdict := await txn.unchecked(judges.decide(holder)):
+            if _concerns(holder, person) and (verdict := await txn.unchecked(judges.decide(holder))):
                 totals[holder.kind] += 1
                 if len(found[holder.kind]) < ctx.data["limit"]:
                     found[holder.kind].append(holder.about | verdict)
@@ -50,6 +51,8 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
     await add_names(txn, ctx.caller.scope, ctx.scope, found["tokens"])
     await add_names(txn, ctx.caller.scope, ctx.scope, found["entities"], id_field="id")
     notes = [*question.notes, *problems, *_general_notes(ctx.scope, routes, target.path, operation)]
+    if person is not None:
+        notes.append(f"only the entity {person.entity.id} and its tokens are listed. A new login may grant more")
     if question.is_folder and any(
         scope != target.scope and scope.path.startswith(ctx.scope.path + question.path) for scope in namespaces.scopes()
     ):
@@ -65,6 +68,11 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
         notes.append(f"{restriction.name} has denials for this operation, so those whom it denies are not listed")
     summary = {"path": question.label, "folder": question.is_folder, "operation": operation.value}
     return summary | {"totals": totals, "complete": not problems, "notes": notes} | found
+
+
+def _concerns(holder: Holder, person: Person | None) -> bool:
+    """Return whether a holder is the entity or a token of the person who was asked about, if any."""
+    return person is None or (holder.token is not None and holder.token.entry.entity_id in person.ids)
 
 
 def _general_notes(scope: Scope, routes: Routes, path: str, operation: Operation) -> list[str]:

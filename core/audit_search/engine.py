@@ -4,6 +4,7 @@ import ipaddress
 import math
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
+from time import monotonic
 from typing import Any
 
 import msgspec
@@ -18,7 +19,7 @@ from holdfast.core.audit_search.parameters import (
     requested_period,
     requested_timeout_s,
 )
-from holdfast.core.identity.names import add_names
+from holdfast.core.identity.names import Person, add_names, find_people, find_person, only_person, readable_name
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import find_mount_table
@@ -63,6 +64,7 @@ _FIELDS: Mapping[str, Field] = {
     "path": Text('Path of the request or of one of its effects, or a folder. A trailing "*" matches any suffix.'),
     "operation": Text("Operation of the request, such as read or update, or the name of an event."),
     "outcome": Text("Outcome of the request. It is unknown if the log has no response.", choices=OUTCOMES),
+    "person": Text("The caller's name as reports show it, their email address, or the ID of their entity."),
     "entity_id": Text("ID of the caller's entity.", refers_to=ENTITY_ID),
     "display_name": Text("Display name of the caller's token."),
     "accessor": Text("Accessor of the caller's token, or its hash from an audit entry.", secret=True),
@@ -123,9 +125,7 @@ class AuditSearchEngine:
             interval_s=_choose_interval_s(start, end, data["buckets"]),
             groupings=(data["group_by"],) if data["group_by"] else (),
         )
-        result = await self._search.search(
-            view, ctx.scope, query, requested_timeout_s(ctx), device=data["device"], node=data["node"]
-        )
+        result, person = await self._search_as_meant(ctx, view, query)
         entries, cursor = _select_page(query, result, limit)
         groups = result.groups[0] if query.groupings else []
         described_entries = [_describe_entry(entry, full=query.full) for entry in entries]
@@ -133,6 +133,7 @@ class AuditSearchEngine:
         await add_names(view, ctx.caller.scope, ctx.scope, [*described_entries, *described_groups])
         response = {
             "path": _describe_path(asked),
+            "person": person and {"id": person.entity.id, "readable_name": readable_name(person.entity)},
             "notes": list(asked.notes),
             "entries": described_entries,
             "next_cursor": cursor,
@@ -142,6 +143,37 @@ class AuditSearchEngine:
             "groups_truncated": result.groups_truncated or len(groups) > data["group_limit"],
         }
         return Response(data=response | describe_coverage(query, result), audit_as_one_hash=True)
+
+    async def _search_as_meant(
+        self, ctx: HandlerContext, txn: Transaction, query: Query
+    ) -> tuple[Result, Person | None]:
+        """Search, and return whose entries they are if a name said so.
+
+        Reports show a person's name in place of the token's, so a `display_name` that no entry has may be a person's.
+        """
+        data, deadline = ctx.data, monotonic() + requested_timeout_s(ctx)
+
+        async def search(filter_: Filter) -> Result:
+            asked, timeout_s = msgspec.structs.replace(query, filter=filter_), max(deadline - monotonic(), 0.001)
+            return await self._search.search(txn, ctx.scope, asked, timeout_s, device=data["device"], node=data["node"])
+
+        if data["person"]:
+            if data["entity_id"]:
+                raise InvalidArgument("provide either person or entity_id", field="person")
+            person = await find_person(txn, ctx.caller.scope, ctx.scope, data["person"])
+            return await search(_of_person(query.filter, person)), person
+        result, name = await search(query.filter), data["display_name"]
+        if not name or data["entity_id"] or result.entries or result.total or result.stopped_at:
+            return result, None
+        people = await find_people(txn, ctx.caller.scope, ctx.scope, name)
+        if not any(readable_name(one.entity).casefold() == name.strip().casefold() for one in people):
+            return result, None
+        person = only_person(people)
+        return await search(_of_person(msgspec.structs.replace(query.filter, display_name=""), person)), person
+
+
+def _of_person(filter_: Filter, person: Person) -> Filter:
+    return msgspec.structs.replace(filter_, entity_id=person.entity.id, merged_ids=person.entity.merged)
 
 
 async def _requested_filter(txn: Transaction, data: Mapping[str, Any]) -> Filter:

@@ -246,13 +246,16 @@ class Matcher:
             self._require("type", filter_.type, f'"type":"{filter_.type}"'.encode())
         for attribute, value in (
             ("request.id", filter_.request_id),
-            ("auth.entity_id", filter_.entity_id),
+            ("auth.entity_id", "" if filter_.merged_ids else filter_.entity_id),
             ("auth.display_name", filter_.display_name),
             ("auth.hashed_accessor", filter_.accessor),
             ("auth.client_token", filter_.token),
         ):
             if value:
                 self._require(attribute, value, msgspec.json.encode(value))
+        if filter_.merged_ids:
+            entity_ids = frozenset((filter_.entity_id, *filter_.merged_ids))
+            self._conditions.append(lambda line: line.auth.entity_id in entity_ids)
         if filter_.operation == "update":  # in the older format, a write that creates is logged as an update
             self.needles.append(b'ate","path":')
             self._conditions.append(

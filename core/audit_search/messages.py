@@ -64,6 +64,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     other_paths: other spellings of `path`, which match too.
     below: an exact path also matches everything below it.
     child, child_paths: the full path of the namespace with which `path` begins, and the spellings of the rest.
+    merged_ids: the entities that were merged into that of `entity_id`, which match too.
     accessor, token: hashes.
     network: a CIDR block.
     policy: the name of a policy that the caller had, or was limited by.
@@ -83,6 +84,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     outcome: str = ""
     request_id: str = ""
     entity_id: str = ""
+    merged_ids: tuple[str, ...] = ()
     display_name: str = ""
     accessor: str = ""
     token: str = ""

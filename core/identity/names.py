@@ -4,7 +4,7 @@ A name may come from a claim that its owner chose, and two entities may have the
 """
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -12,6 +12,7 @@ from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.provisional import find_entity
 from holdfast.core.identity.records import Alias, Entity, decode
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin.names import paced
 from holdfast.proto.errors import InvalidArgument
@@ -87,18 +88,27 @@ async def add_names(
                 row["removed"] = True
 
 
-async def find_person(txn: Transaction, reader: Scope, scope: Scope, typed: str) -> Person:
-    """Return the one person whom a question in `scope` means. Raises InvalidArgument if there are none, or several.
+async def find_people(txn: Transaction, reader: Scope, scope: Scope, typed: str) -> list[Person]:
+    """Return everyone whom a name may mean in a question in `scope`.
 
-    typed: an entity's ID, its name, its readable name or an alias's name, in any case, or a displayed label such as
-    "carol@example.com (entity_9c2f21948d39)". An ID matches alone, because anyone may claim another's ID as a name.
+    typed: an entity's ID or name, its readable name, an alias's name or a login's display name, in any case, or a label
+    such as "carol@example.com (entity_9c2f21948d39)". An ID matches alone, because anyone may claim it as their name.
     reader: the namespace of the caller's token. Its ancestors are not searched.
     """
-    people = await txn.unchecked(_find_people(txn, reader, scope, typed.strip()))
+    return await txn.unchecked(_find_people(txn, reader, scope, typed.strip()))
+
+
+async def find_person(txn: Transaction, reader: Scope, scope: Scope, typed: str) -> Person:
+    """Return the only result of `find_people`. Raises InvalidArgument if there are none, or several."""
+    return only_person(await find_people(txn, reader, scope, typed))
+
+
+def only_person(people: Sequence[Person]) -> Person:
+    """Return the only one. Raises InvalidArgument if there are none, or asks which of several is meant."""
     if not people:
         raise InvalidArgument(
-            "nobody has this name, email address or entity ID: check the spelling and the namespace. Someone who never"
-            " logged in has no entity",
+            "no entity has this name, email address or ID: check the spelling and the namespace. A person gets an"
+            " entity at their first login, and some tokens have none",
             field="person",
         )
     if len(people) > 1:
@@ -127,21 +137,33 @@ async def _find_people(txn: Transaction, reader: Scope, scope: Scope, typed: str
     async for home in paced(homes):
         if (entity := await find_entity(txn, home, typed)) is not None:
             return [Person(home, entity)]
-    people = []
+    by_score = defaultdict[int, list[Person]](list)
     async for home in paced(homes):
+        prefixes = await _display_prefixes(txn, home)
         async for page in txn.scan_records(f"{identity_prefix(home)}/entity"):
             async for _, record in paced(page):
-                if _is_called(entity := decode(record, Entity), typed.casefold()):
-                    people.append(Person(home, entity))
-    return sorted(people, key=lambda person: (person.scope.path, person.entity.created))
+                if score := _score(entity := decode(record, Entity), typed.casefold(), prefixes):
+                    by_score[score].append(Person(home, entity))
+    return sorted(by_score[max(by_score, default=0)], key=lambda person: (person.scope.path, person.entity.created))
 
 
-def _is_called(entity: Entity, folded: str) -> bool:
-    """Return whether a name in lower case is one of an entity's, or a label of the UI or the command for it."""
-    name = readable_name(entity)
-    labels = (f"{name} ({entity.name})", f"{entity.name} ({name})")
-    spellings = (name, entity.name, *labels, *_alias_names(entity), *(alias.claimed_name for alias in entity.aliases))
-    return any(spelling and spelling.casefold() == folded for spelling in spellings)
+async def _display_prefixes(txn: Transaction, scope: Scope) -> dict[str, str]:
+    """Return how the display names of each auth method's tokens begin, such as "userpass-", by its accessor."""
+    table = await find_mount_table(txn, scope)
+    mounts = {} if table is None else table.mounts
+    return {mount.accessor: path.removeprefix("auth/").replace("/", "-") for path, mount in mounts.items()}
+
+
+def _score(entity: Entity, folded: str, prefixes: Mapping[str, str]) -> int:
+    """Return 2 if a text is an entity's name, and otherwise how many parts of the label "NAME (NAME)" are its names."""
+    names = [readable_name(entity), entity.name]
+    for alias in _named_aliases(entity):
+        names += (alias.name, alias.claimed_name or "", prefixes.get(alias.mount_accessor, "") + alias.name)
+    spellings = {name.casefold() for name in names if name}
+    if folded in spellings:
+        return 2
+    first, bracket, second = folded.removesuffix(")").rpartition(" (")
+    return (first in spellings) + (second in spellings) if bracket else 0
 
 
 def _describe(person: Person) -> str:
@@ -156,13 +178,14 @@ def _list_names(entity: Entity) -> list[str]:
     """Return the candidates for the readable name, best first."""
     aliases = sorted(entity.aliases, key=lambda alias: alias.created)
     reported = (name for alias in aliases for name in _reported_names(alias))
-    return ["" if _has_generated_name(entity) else entity.name, *reported, *_alias_names(entity)]
+    own = "" if _has_generated_name(entity) else entity.name
+    return [own, *reported, *(alias.name for alias in _named_aliases(entity))]
 
 
-def _alias_names(entity: Entity) -> list[str]:
-    """Return the aliases' names, oldest first. An AppRole's is left out: its role ID can be a whole credential."""
+def _named_aliases(entity: Entity) -> list[Alias]:
+    """Return the aliases, oldest first, except an AppRole's: its name is the role ID, which can be a credential."""
     aliases = sorted(entity.aliases, key=lambda alias: alias.created)
-    return [alias.name for alias in aliases if not alias.mount_accessor.startswith(_APPROLE_ACCESSOR)]
+    return [alias for alias in aliases if not alias.mount_accessor.startswith(_APPROLE_ACCESSOR)]
 
 
 def _has_generated_name(entity: Entity) -> bool:

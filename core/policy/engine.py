@@ -56,6 +56,7 @@ from holdfast.core.policy.lint import (
     unmatchable_rules,
     weak_restrictions,
 )
+from holdfast.core.policy.person_token import find_person_token
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.store import (
     BLOCKING_TEXT,
@@ -326,6 +327,9 @@ class _CapabilityQueries:
                 choices=(*Operation, Capability.SUBSCRIBE),
             ),
             "accessor": TokenName(accessor),
+            "person": Text(
+                "Name, email address or entity ID of a person, to check their latest login's token instead."
+            ),
             "policies": Texts(
                 "Policies to evaluate instead of a token's policies.",
                 count_max=_POLICIES_MAX,
@@ -427,7 +431,14 @@ class _CapabilityQueries:
         if within is not None and ctx.moved_from is not None:
             notes.append(f"the paths are relative to the token's namespace, which is {ctx.scope.path or 'root'}")
         names = ctx.data["policies"]
-        holder = _assume_holder(ctx, names) if names else await _holder_by_accessor(ctx, view)
+        if person := ctx.data["person"]:
+            if names or ctx.data["accessor"]:
+                raise InvalidArgument("provide only one of person, accessor and policies", field="person")
+            token, note = await find_person_token(ctx, _tree(view), person)
+            holder = await _holder(ctx, view, token)
+            notes.append(note)
+        else:
+            holder = _assume_holder(ctx, names) if names else await _holder_by_accessor(ctx, view)
         explain = partial(self._explain_request, ctx, view, holder, operation, is_outside=within is None)
         if not question.is_folder:
             return Response(data=await explain(question.path, notes))

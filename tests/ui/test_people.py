@@ -1,7 +1,11 @@
 """A person has the same name in every list, picker, filter and export."""
 
+import csv
+import io
+import re
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -72,3 +76,38 @@ def test_tokens_and_generated_forms_name_the_person(ui: Ui) -> None:
     ui.open(f"/engines/identity?namespace={NAMESPACE}&view=mfa/login-enforcement&action=create")
     expect(page.get_by_role("button", name=CAROL)).to_be_visible()
     expect(page.get_by_role("button", name="dora@example.com")).to_contain_text("removed")
+
+
+def test_questions_accept_a_displayed_name(ui: Ui, api: Api, logins: Logins, tmp_path: Path) -> None:
+    api.write("sys/audit/named", {"type": "file", "options": {"file_path": f"{tmp_path}/{{node_id}}.log"}})
+    try:
+        for subject in ("00u1", "00u2"):
+            api.read("sys/mounts", namespace=NAMESPACE, token=logins[subject]["client_token"])
+        page = ui.open(f"/audit?namespace={NAMESPACE}")
+        ui.fill("Path", "sys/mounts ")
+        ui.fill("Person", CAROL)
+        ui.click("Search")
+        rows = page.get_by_role("table", name="Audit entries").locator("tbody tr")
+        expect(rows).to_have_count(1)
+        expect(rows).to_contain_text(CAROL)
+        with page.expect_download() as download:
+            ui.click("Export CSV")
+        (exported,) = csv.DictReader(io.StringIO(download.value.path().read_text("utf-8-sig")))
+        assert exported["readable_name"] == CAROL
+
+        ui.fill("Person", CARL)
+        ui.click("Search")
+        expect(page.get_by_role("alert")).to_contain_text("Which one do you mean?")
+        name = api.read(f"{NAMESPACE}/identity/entity/id/{logins['00u2']['entity_id']}")["name"]
+        page.get_by_role("button", name=name).click()
+        ui.click("Search")
+        expect(rows).to_contain_text("sso-00u2")
+        ui.check("audit-person")
+    finally:
+        api.delete("sys/audit/named")
+
+    question = f"namespace={NAMESPACE}&path=sys/mounts&person={CAROL}"
+    ui.open(f"/policies/why-denied?{question}")
+    expect(page.get_by_text("Allowed", exact=True)).to_be_visible()
+    ui.open(f"/policies/who?{question}")
+    expect(page.get_by_role("table", name="Tokens").locator("tbody tr")).to_have_text(re.compile(CAROL))

@@ -123,7 +123,7 @@ def test_administrator_is_not_offered_her_own_removal(ui: Ui, api: Api) -> None:
     path = f"/identity/entities/{login['entity_id']}"
     page = ui.open(path, token="")
     ui.enter_token(login["client_token"])
-    expect(page.get_by_role("button", name="Edit")).to_be_visible()
+    expect(page.get_by_role("button", name="Add alias")).to_be_visible()
     expect(page.get_by_role("link", name="Remove person")).to_have_count(0)
     page.goto(f"{page.url}/removal")
     ui.expect_text("This is your own entity")

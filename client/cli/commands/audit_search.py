@@ -74,6 +74,7 @@ def log_table(headings: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
 )
 @click.option("--operation", metavar="NAME", help="Operation, such as read or update, or the name of an event.")
 @click.option("--outcome", type=click.Choice(_OUTCOMES), help="Outcome of the request.")
+@click.option("--person", metavar="NAME", help="Name or email address of the caller, as reports show it.")
 @click.option("--entity-id", metavar="ID", help="ID of the caller's entity.")
 @click.option("--display-name", metavar="NAME", help="Display name of the caller's token, such as userpass-ann.")
 @click.option("--accessor", metavar="ACCESSOR", help="Accessor of the caller's token, or its hash from an entry.")
@@ -107,6 +108,7 @@ def search(app: App, /, **parameters: Any) -> None:
     \b
     Examples:
       holdfast audit search -path=secret/data/billing/db -start=168h
+      holdfast audit search -person=carol@example.com
       holdfast audit search -outcome=denied -group-by=display_name,path
       holdfast audit search -remote-address=10.1.0.0/16 -buckets=24
     """
@@ -138,6 +140,8 @@ def _format_result(result: Mapping[str, Any]) -> str:
 
 def _searched(result: Mapping[str, Any]) -> str:
     paths = plain(result.get("path", "the log") or "all paths")
+    if person := result.get("person"):
+        paths += f" for {plain(person['readable_name'] or person['id'])}"
     return f"Searched {paths}, from {short_time(result['start'])} to {short_time(result['end'])}."
 
 

@@ -154,6 +154,7 @@ def delete(app: App, name: str) -> None:
     help="Operation to check: create, read, update, patch, delete, list or subscribe.  [default: read]",
 )
 @click.option("--accessor", default="", metavar="ACCESSOR", help="Accessor of the token that was denied.")
+@click.option("--person", default="", metavar="NAME", help="Name or email address of the person who was denied.")
 @click.option(
     "--policies", multiple=True, metavar="NAME,...", help="Check these policies instead of a token's. Can be repeated."
 )
@@ -168,6 +169,7 @@ def why_denied(
     path: str,
     operation: str,
     accessor: str,
+    person: str,
     policies: tuple[str, ...],
     parameters: tuple[str, ...],
     wrap_ttl: str,
@@ -181,11 +183,14 @@ def why_denied(
     \b
     Examples:
       holdfast policy why-denied -accessor=ACCESSOR -operation=update secret/data/myapp/db
+      holdfast policy why-denied -person=carol@example.com secret/myapp/db
       holdfast policy why-denied -policies=web-app,default secret/data/myapp/db
     """
-    if not accessor and not policies:
+    if not (accessor or person or policies):
         raise LocalError(
-            "specify the token with -accessor=ACCESSOR, or the policies with -policies=NAME,...", field="-accessor"
+            "specify the person with -person=NAME, the token with -accessor=ACCESSOR, or the policies with"
+            " -policies=NAME,...",
+            field="-accessor",
         )
     request: dict[str, Any] = {
         "path": path,
@@ -193,6 +198,8 @@ def why_denied(
         "accessor": accessor,
         "policies": ",".join(policies),
     }
+    if person:
+        request["person"] = person
     if parameters:
         request["parameters"] = dict(part.partition("=")[::2] for part in ",".join(parameters).split(","))
     if wrap_ttl:
@@ -259,9 +266,10 @@ def simulate(app: App, /, name: str, file: str, **parameters: Any) -> None:
     default="read",
     help="Operation to check: create, read, update, patch, delete or list.  [default: read]",
 )
+@click.option("--person", metavar="NAME", help="Show only the access of the person with this name or email address.")
 @click.option("--limit", type=int, metavar="N", help="Maximum number of rows of each kind.  [default: 100]")
 @pass_app
-def who_can(app: App, path: str, operation: str, limit: int | None) -> None:
+def who_can(app: App, path: str, operation: str, person: str | None, limit: int | None) -> None:
     """Show the policies, groups, entities, roles and tokens that can access a path.
 
     For a folder, shows those that can access anything below it. Requires "sudo" on sys/access-analysis/path.
@@ -274,7 +282,7 @@ def who_can(app: App, path: str, operation: str, limit: int | None) -> None:
     """
     from holdfast.client.cli.commands.access_analysis import format_path_access
 
-    request = {"path": path, "operation": operation, "limit": limit}
+    request = {"path": path, "operation": operation, "person": person, "limit": limit}
     access = query_cluster(app, "sys/access-analysis/path", request)
     app.show(access, lambda: format_path_access(access))
 

@@ -13,7 +13,7 @@ from support.node.audit_search import AuditedNode, audited_node, rule
 from holdfast.auth.jwt import OidcMethod
 from holdfast.auth.jwt.browser import COMMAND_URI
 from holdfast.client.cli.commands.access_analysis import format_path_access
-from holdfast.proto.errors import PermissionDenied
+from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
 SUBJECT = "00u8f3kq1XbT2mZp75d7"
 ADDRESS = "carol@example.com"
@@ -165,3 +165,48 @@ async def test_login_page_learns_only_the_visible_auth_methods(tmp_path: Path, p
         await node.ask("update", "sys/auth/oidc/tune", visible)
         listed = await node.ask("read", "sys/internal/ui/login-methods", token="")
         assert listed == {"methods": [{"path": "oidc/", "type": "oidc"}]}
+
+
+async def test_questions_accept_every_displayed_name(tmp_path: Path, provider: Issuer) -> None:
+    async with sso_node(tmp_path, provider) as node:
+        carol = await log_in(node, provider, email=ADDRESS)
+        other = await log_in(node, provider, sub="other", email=carol["entity_id"])
+        for login in (carol, other):
+            await node.ask("update", f"secret/data/{login['entity_id']}", SECRET, token=login["client_token"])
+        entity_name = (await node.ask("read", f"identity/entity/id/{carol['entity_id']}"))["name"]
+        labels = (f"{ADDRESS} ({entity_name})", f"oidc-{SUBJECT} ({ADDRESS})", f"{ADDRESS} (token-ci)")
+        names = (ADDRESS, f" {ADDRESS.upper()} ", SUBJECT, f"oidc-{SUBJECT}", entity_name, carol["entity_id"], *labels)
+        for asked in (*({"person": name} for name in names), {"display_name": ADDRESS}):
+            (entry,) = (await node.search(path="secret", **asked))["entries"]
+            assert entry["entity_id"] == carol["entity_id"], asked
+
+        access = await node.analyze("path", path="secret/db", person=ADDRESS)
+        assert [token["accessor"] for token in access["tokens"]] == [carol["accessor"]]
+        assert access["totals"]["roles"] == 0
+
+        question = {"path": "secret/db", "person": ADDRESS}
+        assert (await node.ask("update", "sys/why-denied", question))["allowed"]
+        await node.ask("update", "auth/token/revoke-accessor", {"accessor": carol["accessor"]})
+        explanation = await node.ask("update", "sys/why-denied", question)
+        assert not explanation["allowed"]
+        assert "no stored token" in explanation["notes"][-1]
+
+
+async def test_ambiguous_name_asks_who_is_meant_until_the_entities_are_merged(tmp_path: Path, provider: Issuer) -> None:
+    async with sso_node(tmp_path, provider) as node:
+        carol = await log_in(node, provider, email=ADDRESS)
+        await node.ask("update", "secret/data/db", SECRET, token=carol["client_token"])
+        namesake = (await node.ask("update", "identity/entity", {"name": ADDRESS}))["id"]
+        for path in ("sys/audit-search", "sys/access-analysis/path", "sys/why-denied"):
+            with pytest.raises(InvalidArgument, match="Which one") as raised:
+                await node.ask("update", path, {"path": "secret/db", "person": ADDRESS})
+            assert carol["entity_id"] in raised.value.message
+            assert namesake in raised.value.message
+            with pytest.raises(InvalidArgument, match="no entity has this name"):
+                await node.ask("update", path, {"path": "secret/db", "person": "carol@example.org"})
+
+        await node.ask(
+            "update", "identity/entity/merge", {"from_entity_ids": carol["entity_id"], "to_entity_id": namesake}
+        )
+        (entry,) = (await node.search(path="secret/db", person=ADDRESS))["entries"]
+        assert entry["entity_id"] == carol["entity_id"]

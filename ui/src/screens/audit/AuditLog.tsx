@@ -15,6 +15,7 @@ import {
   LinkButton,
   LoadMore,
   Page,
+  PersonName,
   Segmented,
   Select,
   Table,
@@ -25,8 +26,8 @@ import {
 } from "../../components";
 import { download } from "../../lib/download";
 import { formatCount, formatTime } from "../../lib/format";
-import { withName } from "../../lib/names";
 import { capitalize } from "../../lib/text";
+import { PrincipalField } from "../identity/PrincipalField";
 import { OPERATIONS } from "../policies/PolicyList";
 import { CoverageGaps, hasNoDevice } from "./Coverage";
 import { EntryDialog } from "./EntryDialog";
@@ -48,6 +49,7 @@ import { Timeline } from "./Timeline";
 const TABS = [
   { label: "Requests", to: "/audit" },
   { label: "Investigate a token", to: "/audit/token" },
+  { label: "Access review", to: "/audit/review" },
 ];
 const PERIODS = ["15m", "1h", "24h", "7d", "30d"];
 const BUCKETS = 96;
@@ -190,6 +192,7 @@ function FilterBar({ filters }: { filters: Filters }) {
           <TextField mono placeholder="secret/my-app" {...bind("path")} />
           <Select options={[any, ...OUTCOMES]} {...bind("outcome")} />
           <Select options={[any, ...OPERATIONS]} {...bind("operation")} />
+          <PrincipalField {...bind("person")} />
           <details>
             <summary>More filters</summary>
             <div class="grid">
@@ -239,7 +242,7 @@ interface EntriesProps {
   onOpen: (entry: Entry) => void;
 }
 
-function Entries({ searched: { path, start, end }, entries, onOpen }: EntriesProps) {
+function Entries({ searched: { path, person, start, end }, entries, onOpen }: EntriesProps) {
   return (
     <Table
       label="Audit entries"
@@ -248,8 +251,9 @@ function Entries({ searched: { path, start, end }, entries, onOpen }: EntriesPro
       pageSize={Math.max(100, Math.min(entries.length, 1000))}
       empty={
         <Empty title="No request matches">
-          Searched {path || "all paths"}, from {formatTime(new Date(start))} to {formatTime(new Date(end))}. Choose a
-          longer period, or remove a filter.
+          Searched {path || "all paths"}
+          {person && ` for ${person.readable_name || person.id}`}, from {formatTime(new Date(start))} to{" "}
+          {formatTime(new Date(end))}. Choose a longer period, or remove a filter.
         </Empty>
       }
       columns={[
@@ -276,7 +280,7 @@ function Entries({ searched: { path, start, end }, entries, onOpen }: EntriesPro
         {
           header: "Client",
           secondary: true,
-          cell: (entry) => <span class="wrap">{withName(entry.display_name, entry.readable_name)}</span>,
+          cell: (entry) => <PersonName person={entry} identifier={entry.display_name} />,
         },
         {
           header: "Address",

@@ -1,6 +1,17 @@
 import { ListFilter } from "lucide";
 import { useQuery } from "../../api/query";
-import { Async, Badge, Button, CodeBlock, Details, Dialog, LinkButton, PolicyLinks, Time } from "../../components";
+import {
+  Async,
+  Badge,
+  Button,
+  CodeBlock,
+  Details,
+  Dialog,
+  LinkButton,
+  PersonName,
+  PolicyLinks,
+  Time,
+} from "../../components";
 import { stringifyJson } from "../../lib/json";
 import { type Entry, FILTERS, type Filters, OUTCOME_TONES, search } from "./search";
 
@@ -61,7 +72,7 @@ export function EntryDialog({
           ["Namespace", namespace || undefined],
           ["Path", filterable("path")],
           ["Client", filterable("display_name")],
-          ["Name", entry.readable_name || undefined],
+          ["Name", entry.readable_name ? <PersonName key="name" person={entry} /> : undefined],
           ["Entity", filterable("entity_id")],
           ["Token", filterable("accessor")],
           ["Policies", <PolicyLinks key="policies" names={policies} />],

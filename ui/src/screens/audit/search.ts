@@ -21,6 +21,7 @@ export interface Entry {
   error: string;
   display_name: string;
   readable_name?: string;
+  removed?: boolean;
   entity_id: string;
   /** An HMAC of the accessor, which cannot be used to look up or revoke the token. */
   accessor: string;
@@ -41,6 +42,8 @@ export interface SearchPage extends Coverage {
   /** Says which paths were searched. Empty for all. */
   path: string;
   notes: string[];
+  /** Whose entries were searched, if a filter named a person. */
+  person?: { id: string; readable_name: string } | null;
   entries: Entry[];
   next_cursor: string;
   total: number | null;
@@ -52,6 +55,7 @@ export const FILTERS = {
   path: "Path",
   outcome: "Outcome",
   operation: "Operation",
+  person: "Person",
   display_name: "Client name",
   remote_address: "Address",
   entity_id: "Entity ID",
@@ -93,6 +97,7 @@ const COLUMNS = [
   "remote_address",
   "node",
   "request_id",
+  "readable_name",
 ] as const;
 
 /** Fetch the matching entries as CSV. `complete` is false if the log has gaps or there are over EXPORT_MAX entries. */

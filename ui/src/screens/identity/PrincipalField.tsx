@@ -25,7 +25,7 @@ export function PrincipalField({ kind = "entity", ...field }: PrincipalFieldProp
   const textOf = (one: Summary) =>
     all.filter((other) => isCalled(other, labelOf(one))).length > 1 ? one.id : labelOf(one);
   return (
-    <div class="field">
+    <div class="field principal-field">
       <TextField {...field} />
       <div class="chips">
         {offered.slice(0, OFFERED_MAX).map((one) => (

@@ -5,12 +5,25 @@ import { useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { Link, setQuery, useLocation } from "../../app/router";
-import { Alert, Async, Badge, Card, Empty, Form, Select, Stat, Table, TextField } from "../../components";
-import { withName } from "../../lib/names";
+import {
+  Alert,
+  Async,
+  Badge,
+  Card,
+  Empty,
+  Form,
+  type Named,
+  PersonName,
+  Select,
+  Stat,
+  Table,
+  TextField,
+} from "../../components";
 import { capitalize } from "../../lib/text";
+import { PrincipalField } from "../identity/PrincipalField";
 import { OPERATIONS, PoliciesFrame, type RuleSource, RuleSources } from "./PolicyList";
 
-interface Holder {
+interface Holder extends Named {
   access: "allowed" | "conditional";
   detail: string;
   namespace: string;
@@ -21,13 +34,12 @@ interface Holder {
   path?: string;
   accessor?: string;
   display_name?: string;
-  readable_name?: string;
 }
 
 const HOLDERS: Record<string, (holder: Holder) => ComponentChildren> = {
-  entities: ({ id, name = "", readable_name, namespace }) => (
-    <Link to={`/identity/entities/${id}`} query={{ namespace }}>
-      {withName(name, readable_name)}
+  entities: (entity) => (
+    <Link to={`/identity/entities/${entity.id}`} query={{ namespace: entity.namespace }}>
+      <PersonName person={entity} identifier={entity.name} />
     </Link>
   ),
   groups: ({ id, name, namespace }) => (
@@ -36,9 +48,9 @@ const HOLDERS: Record<string, (holder: Holder) => ComponentChildren> = {
     </Link>
   ),
   roles: ({ path }) => <code>{path}</code>,
-  tokens: ({ display_name = "", readable_name, accessor }) => (
+  tokens: (token) => (
     <>
-      {withName(display_name, readable_name)} <code class="muted">{accessor}</code>
+      <PersonName person={token} identifier={token.display_name} /> <code class="muted">{token.accessor}</code>
     </>
   ),
   policies: ({ name, namespace }) => (
@@ -58,16 +70,21 @@ type Analysis = Record<string, Holder[]> & {
 
 export function WhoHasAccess() {
   const { query } = useLocation();
-  const asked = { path: query.get("path") ?? "", operation: query.get("operation") ?? "read" };
+  const asked = {
+    path: query.get("path") ?? "",
+    operation: query.get("operation") ?? "read",
+    person: query.get("person") || undefined,
+  };
   const [path, setPath] = useState(asked.path);
   const [operation, setOperation] = useState(asked.operation);
+  const [person, setPerson] = useState(asked.person ?? "");
   const [round, setRound] = useState(0);
   const analysis = useQuery(
     async (signal) => (asked.path ? api.write<Analysis>("sys/access-analysis/path", asked, { signal }) : null),
-    [asked.path, asked.operation, round],
+    [asked.path, asked.operation, asked.person, round],
   );
   const submit = () => {
-    setQuery({ path: path.trim(), operation });
+    setQuery({ path: path.trim(), operation, person: person.trim() });
     setRound(round + 1);
   };
   return (
@@ -85,6 +102,12 @@ export function WhoHasAccess() {
               onChange={setPath}
             />
             <Select label="Operation" options={OPERATIONS} value={operation} onChange={setOperation} />
+            <PrincipalField
+              label="Person"
+              hint="Optional. Shows only their access."
+              value={person}
+              onChange={setPerson}
+            />
           </div>
         </Form>
       </Card>

@@ -6,6 +6,7 @@ import { setQuery, useLocation } from "../../app/router";
 import { Alert, Async, Card, Details, Form, PolicyLinks, Select, TextArea, TextField } from "../../components";
 import { parseJson } from "../../lib/json";
 import { capitalize, readList } from "../../lib/text";
+import { PrincipalField } from "../identity/PrincipalField";
 import { OPERATIONS, PoliciesFrame, type Rule, type RuleSource, RuleSources, RuleTable } from "./PolicyList";
 
 interface Explanation {
@@ -29,24 +30,28 @@ export function WhyDenied() {
   const [operation, setOperation] = useState(query.get("operation") ?? "read");
   const [policies, setPolicies] = useState(query.get("policies") ?? "");
   const [address, setAddress] = useState(query.get("address") ?? "");
+  const [person, setPerson] = useState(query.get("person") ?? "");
   const [accessor, setAccessor] = useState("");
   const [parameters, setParameters] = useState("");
   const readForm = () => ({
     path: path.trim(),
     operation,
     policies: readList(policies),
+    person: person.trim() || undefined,
     accessor: accessor.trim(),
     remote_address: address.trim(),
     parameters: parameters.trim() ? parseJson(parameters) : undefined,
   });
-  const [asked, setAsked] = useState(path && policies ? readForm : undefined);
+  const [asked, setAsked] = useState(path && (policies || person) ? readForm : undefined);
   const explanation = useQuery(
     async (signal) => (asked ? api.write<Explanation>("sys/why-denied", asked, { signal }) : null),
     [asked],
   );
   const explain = () => {
-    if (!policies.trim() === !accessor.trim()) throw new Error("Enter either policies or a token accessor.");
-    setQuery({ path, operation, policies, address });
+    if ([person, policies, accessor].filter((text) => text.trim()).length !== 1) {
+      throw new Error("Enter either a person, policies or a token accessor.");
+    }
+    setQuery({ path, operation, person, policies, address });
     setAsked(readForm());
   };
   return (
@@ -64,6 +69,12 @@ export function WhyDenied() {
               onChange={setPath}
             />
             <Select label="Operation" options={OPERATIONS} value={operation} onChange={setOperation} />
+            <PrincipalField
+              label="Person"
+              hint="Evaluates the token of their latest login."
+              value={person}
+              onChange={setPerson}
+            />
             <TextField label="Policies" hint="Separated by commas." value={policies} onChange={setPolicies} />
             <TextField
               mono
