@@ -126,18 +126,28 @@ def test_snapshot_download_and_confirmed_restore(ui: Ui, tmp_path: Path) -> None
     with running_cluster(1, configured(snapshots=schedule)) as single, single.client() as client:
         # A node saves one snapshot at a time, so the first scheduled one could collide with those below.
         eventually(lambda: any(tmp_path.rglob("*.hfsnap")), "the first scheduled snapshot is saved")
+        client.logical.write("identity/entity", {"name": "gone"})
         page = ui.open("/cluster/snapshots", token=single.token, node=single.cluster.nodes[0])
         expect(stat(page, "Retained")).to_contain_text("of 24")
         ui.check("snapshots")
         with page.expect_download() as download:
             ui.click("Download a snapshot")
         client.logical.write("sys/policies/acl/later", {"policy": 'path "a" { capabilities = ["read"] }'})
+        client.logical.write("sys/person-removal/start", {"person": "gone"})
         ui.click("Restore a snapshot")
         page.get_by_label("Snapshot file").set_input_files(download.value.path())
+        expect(page.get_by_role("table", name="Removals and revocations")).to_contain_text("gone")
         ui.fill("Type restore to confirm", "restore")
         ui.check("snapshot-restore")
         ui.click("Restore")
         ui.expect_text("Restored the snapshot")
+
+        # A restore often ends the login, so the result is still there after the next one.
+        ui.go_idle()
+        ui.enter_token(single.token)
+        ui.expect_text("snapshot restore -force")
+        ui.expect_text("snapshot repair -dry-run")
+        assert (client.logical.read("identity/entity/name/gone").data or {})["removed"]
         assert "later" not in (client.logical.list("sys/policies/acl").data or {})["keys"]
 
 

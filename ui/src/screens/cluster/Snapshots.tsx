@@ -1,15 +1,13 @@
 import { CalendarClock, Download, Upload } from "lucide";
 import { useState } from "preact/hooks";
-import { api, errorOf, request, send } from "../../api/client";
+import { api, errorOf, send } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { Alert, Allowed, Async, Button, Card, ConfirmDialog, Empty, Stat, Table, Time, toast } from "../../components";
+import { Allowed, Async, Button, Card, Empty, Stat, Table, Time, toast } from "../../components";
 import { download } from "../../lib/download";
 import { formatDuration } from "../../lib/format";
 import { ClusterFrame } from "./Overview";
+import { RestoreDialog, RestoreResult, SNAPSHOT, TRANSFER } from "./SnapshotRestore";
 import { IN_ROOT } from "./status";
-
-const SNAPSHOT = "sys/storage/raft/snapshot";
-const TRANSFER = { ...IN_ROOT, timeoutMs: 3_600_000 };
 
 interface Schedule {
   interval: number;
@@ -62,6 +60,7 @@ export function Snapshots() {
   );
   return (
     <ClusterFrame tab="Snapshots" actions={actions}>
+      <RestoreResult />
       <Card
         title="Scheduled snapshots"
         description="A snapshot is encrypted. Restoring it in another cluster needs this cluster's unseal keys."
@@ -116,37 +115,5 @@ function ScheduledSnapshots({ schedule: { interval, retain, target, snapshots } 
         />
       )}
     </>
-  );
-}
-
-function RestoreDialog({ onClose }: { onClose: () => void }) {
-  const [file, setFile] = useState<File>();
-  const restore = async () => {
-    await request("POST", SNAPSHOT, { ...TRANSFER, body: file });
-    toast("Restored the snapshot");
-  };
-  return (
-    <ConfirmDialog
-      danger
-      title="Restore a snapshot?"
-      confirmLabel="Restore"
-      typed="restore"
-      onConfirm={restore}
-      onClose={onClose}
-    >
-      <Alert tone="warning">
-        This replaces all data on all nodes. Every write since the snapshot is lost, and tokens that were revoked since
-        are valid again. To recover only some secrets, restore them from their page instead.
-      </Alert>
-      <label class="field">
-        Snapshot file
-        <input
-          required
-          type="file"
-          onCancel={(event) => event.stopPropagation() /* closing the file picker must not close the dialog */}
-          onChange={(event) => setFile(event.currentTarget.files?.[0])}
-        />
-      </label>
-    </ConfirmDialog>
   );
 }
