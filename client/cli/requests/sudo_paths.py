@@ -13,6 +13,7 @@ SUDO_PATHS: dict[str, str] = {
     "pki/root/sign-self-issued": "write",
     "secret/import": "write",
     "secret/import/*": "write",
+    "sys/access-analysis/folder": "write",
     "sys/access-analysis/path": "write",
     "sys/access-analysis/policy": "write",
     "sys/access-analysis/token": "write",
