@@ -20,7 +20,7 @@ type Procedure[T] = Generator[Call[Any] | float, Any, T]
 _READS_MAX = 1024
 
 
-def run[T](procedure: Procedure[T], execute: Callable[[Call[Any]], Any], sleep: Callable[[float], None]) -> T:
+def run[T](procedure: Procedure[T], execute: Callable[[Call[Any]], Any], sleep: Callable[[float], object]) -> T:
     """Run a procedure to its end."""
     try:
         step = next(procedure)

@@ -2,6 +2,8 @@
 
 import re
 import uuid
+from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect
@@ -113,6 +115,14 @@ def test_requester_is_not_offered_approve_and_learns_of_a_denial(ui: Ui, api: Ap
     ui.expect_text("not today")
 
 
+@pytest.fixture
+def _audited(api: Api, tmp_path: Path) -> Iterator[None]:
+    api.write("sys/audit/approvals", {"type": "file", "options": {"file_path": f"{tmp_path}/{{node_id}}.log"}})
+    yield
+    api.delete("sys/audit/approvals")
+
+
+@pytest.mark.usefixtures("_audited")
 def test_removal_lists_only_what_was_approved_and_read(ui: Ui, api: Api, team: Team) -> None:
     api.write(f"{team.name}/data/seen", {"data": {"pin": "1"}})
     held = api.request("GET", f"{team.name}/data/seen", token=team.ada)["wrap_info"]

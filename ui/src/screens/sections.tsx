@@ -88,7 +88,6 @@ export const adminSections: Section[] = [
     title: "Approvals",
     icon: Stamp,
     group: "Access",
-    needs: ["sys/control-group/"],
     ...single("/approvals", Approvals),
   },
   {

@@ -185,7 +185,12 @@ _WRAPPING = [
     *_as("<ada>", read("kv/data/a/x").saving("<held>", "token").saving("<request>", "accessor")),
     *_as("<bob>", listing("sys/control-group/pending")),
     *_as("<bob>", *(write(f"sys/control-group/{verb}", accessor="<request>") for verb in ("request", "authorize"))),
+    *_as("<ada>", write("sys/control-group/own/complete", accessor="<request>").undone()),
     *_as("<ada>", write("sys/wrapping/unwrap", token="<held>")),
+    *_as("<ada>", read("kv/data/a/x").saving("<second>", "accessor"), listing("sys/control-group/own")),
+    *_as("<ada>", write("sys/control-group/own/reason", accessor="<second>", reason="why")),
+    *_as("<bob>", write("sys/control-group/deny", accessor="<second>")),
+    *_as("<ada>", *(write(f"sys/control-group/own/{verb}", accessor="<second>") for verb in ("status", "withdraw"))),
     delete("identity/group/name/ops"),
 ]
 
