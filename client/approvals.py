@@ -63,7 +63,7 @@ def _deny(request_id: str, reason: str = "") -> Procedure[None]:
 
 
 def _explain(request_id: str, reason: str) -> Procedure[None]:
-    """Give the reason for one's own request. It cannot change after the first approval."""
+    """Give the reason for one's own request: once, and before its first approval."""
     yield control_call("own/reason", request_id, reason=reason)
 
 

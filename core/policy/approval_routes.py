@@ -149,8 +149,8 @@ async def _explain(ctx: HandlerContext, tree: StorageView) -> Response:
     stored = await _load(ctx, tree, only_own=True)
     await _check_same_token(ctx, stored)
     stored.waiting.check_not_denied()
-    if stored.waiting.approvals:
-        raise FailedPrecondition("the reason cannot change, because the request already has an approval")
+    if stored.waiting.reason or stored.waiting.approvals:
+        raise FailedPrecondition("the reason cannot change once it is given or the request has an approval")
     if await stored.txn.feature_level() < FeatureLevel.V0_10:  # the previous release would drop it
         return Response(warnings=("the reason was not stored, because the cluster's upgrade is not finished",))
     stored.save(msgspec.structs.replace(stored.waiting, reason=_parse_reason(ctx)))

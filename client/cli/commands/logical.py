@@ -14,7 +14,7 @@ from holdfast.client.cli.groups import SETTINGS, Command
 from holdfast.client.cli.input.paths import check_api_path
 from holdfast.client.cli.output.auth_output import show_auth
 from holdfast.client.cli.output.errors import reading
-from holdfast.client.cli.output.formats import pairs
+from holdfast.client.cli.output.formats import pairs, to_json
 from holdfast.client.cli.output.responses import envelope, lease_rows
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import FailedPrecondition, NotFound
@@ -57,7 +57,16 @@ def read(app: App, path: str, data: tuple[str, ...], field: str, snapshot_id: st
 def _print_body(app: App, path: str, parameters: dict[str, Any]) -> None:
     from holdfast.client.cli.vault.client import Request
 
-    app.vault_client().download(Request("read", path, parameters), sys.stdout.buffer.write)
+    headers = app.config().headers
+    if not (app.vault_name or app.shows_requests):  # Vault's API would return a wrapping token as the body
+        headers += (("X-Holdfast-Approval", "never"),)
+    try:
+        app.vault_client(headers=headers).download(Request("read", path, parameters), sys.stdout.buffer.write)
+    except FailedPrecondition as error:
+        if "approval" not in error.details:
+            raise
+        with app.quiet_client() as client:
+            click.echo(to_json(envelope(client.logical.read(path, parameters))))
 
 
 @click.command(cls=Command, context_settings=SETTINGS)

@@ -352,7 +352,10 @@ def _error_of(request: Request, url: str, response: http.client.HTTPResponse, co
         "",
         *([f"* {text}" for text in messages] if isinstance(messages, list) else [content[:4096].decode("latin-1")]),
     ]
-    return _error_class(response)("\n".join(lines), details={"status": str(response.status)})
+    details = {"status": str(response.status)}
+    if "approval" in parse_qs(response.getheader("x-holdfast-error", "")):
+        details["approval"] = "required"
+    return _error_class(response)("\n".join(lines), details=details)
 
 
 def _read(response: http.client.HTTPResponse, size: int) -> bytes:

@@ -69,6 +69,7 @@ def team(shared_team: Team) -> Team:
         "kv get -wrap-ttl=1m M/app/db",
         "kv export M/app -",
         "read M/data/app/db",
+        "read -format=raw M/data/app/db",
         "token revoke hfs.unknown",
         f"run -secret=M/app/db -- {sys.executable} -V",
     ],
