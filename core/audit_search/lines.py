@@ -89,7 +89,7 @@ class _Request(msgspec.Struct, frozen=True, gc=False):
 class _WrapInfo(msgspec.Struct, frozen=True, gc=False):
     ttl: int = 0
     awaits_approval: bool = False
-    """Only recorded if the request asked for wrapping."""
+    """On Vault's API, only recorded if the request asked for wrapping."""
 
 
 class _Response(msgspec.Struct, frozen=True, gc=False):
