@@ -151,7 +151,8 @@ class AsyncClient(ClientBase):
             if not await self._replaces_token(session.rejected_token(error), began_s):
                 raise
         else:  # a batch has an error for each item
-            if type(result) is not list or not await self._replaces_token(session.rejected_token(*result), began_s):
+            items: Any = result
+            if type(items) is not list or not await self._replaces_token(session.rejected_token(*items), began_s):
                 return result
         return await self._run(call, state.begin(call, began_s))  # the rejection proves that nothing was applied
 

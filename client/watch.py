@@ -194,10 +194,9 @@ class KvWatch(Watch):
                     yield attempts.received(response)
             except grpc.RpcError as problem:
                 failure = cast("RpcFailure", problem)
-            if self._closed:
-                return
             try:
-                self._sleep(attempts.failed(failure))
+                if not self._closed:
+                    self._sleep(attempts.failed(failure))
             except HoldfastError as error:
                 token = attempts.rejected_token(error)
                 if keeper is None or token is None or keeper.wait(timeout_s, token) == token:

@@ -82,10 +82,9 @@ class AsyncKvWatch(Watch):
                     raise
             finally:
                 stream.cancel()
-            if self._closed:
-                return
             try:
-                await self._sleep(attempts.failed(failure))
+                if not self._closed:
+                    await self._sleep(attempts.failed(failure))
             except HoldfastError as error:
                 token = attempts.rejected_token(error)
                 if keeper is None or token is None or await wait_for_token(keeper, login_s, token) == token:

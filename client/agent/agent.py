@@ -526,7 +526,7 @@ class Agent:
             return token == self._client.token
         try:
             with Client(dataclasses.replace(self._client_config, token=token)) as client:
-                self._token.adopt(partial(contextlib.nullcontext, client.logical))
+                self._token.adopt(lambda: contextlib.nullcontext(client.logical))
         except Unauthenticated, PermissionDenied:
             return False
         self._client.token = token

@@ -91,9 +91,7 @@ class Lease:
         """The data of the newest lease. If that has ended, raises the error that prevents a successor."""
         if not (held := self._held):
             if self._is_open:
-                with self._lock:
-                    if self._is_open and not self._held:  # in a forked child
-                        self._begin()
+                self._begin_in_child()
             if not (held := self._held):
                 raise RuntimeError("a lease has data only inside its `with` block")
         newest = held[-1]
@@ -116,11 +114,17 @@ class Lease:
         for source in held:
             self._revoke(source)
 
+    def _begin_in_child(self) -> None:
+        """Obtain a forked child's own lease, unless another thread has done so or has left the block."""
+        with self._lock:
+            if self._is_open and not self._held:
+                self._begin()
+
     def _begin(self) -> None:
         self._obtain()
         self._delivered = self._held[-1]
         self._is_open = True
-        self._keeper = self._state.keeper or TokenKeeper(None, partial(nullcontext, self._logical), self._clock)
+        self._keeper = self._state.keeper or TokenKeeper(None, lambda: nullcontext(self._logical), self._clock)
         self._keeper.listeners.add(self._wakeup.set)
         self._keeper.start()
         threading.Thread(target=self._keep, name="holdfast lease", daemon=True).start()
@@ -132,10 +136,7 @@ class Lease:
         token = self._state.token if keeper is None else keeper.wait(self._state.config.timeout_s)
         response = self._request()
         if response.wrap_info is not None:
-            raise FailedPrecondition(
-                "the response is wrapped or awaits approval, so there is no lease to keep. Unset wrap_ttl_s, or use a"
-                " policy without a control group."
-            )
+            raise FailedPrecondition("a wrapped response has no lease to keep. Use a client without wrap_ttl_s.")
         if not response.lease_id:
             raise LocalError("this path returns no lease. Read it with client.logical or CachedKv.", field="path")
         source = Input[_Issued](CLIENT_BACKOFF)

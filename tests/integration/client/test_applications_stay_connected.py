@@ -18,6 +18,7 @@ from support.processes.running import Running, eventually, own_cluster
 from support.servers.postgres import Postgres, postgres
 
 from holdfast.client import AppRole, AsyncClient, Client, LocalError
+from holdfast.client.local_errors import ApprovalRequired
 
 pytestmark = pytest.mark.slow
 
@@ -142,6 +143,16 @@ def test_async_lease_ends_with_only_the_default_policy(running: Running, admin: 
 
     users = asyncio.run(main())
     eventually(lambda: users.isdisjoint(database.users()), "both leases have ended")
+
+
+def test_lease_that_needs_approval_says_so(running: Running, admin: Client) -> None:
+    group = 'control_group = { factor "oncall" { identity { group_names = ["oncall"] approvals = 1 } } }'
+    policy = f'path "database/creds/long" {{ capabilities = ["read"] {group} }}'
+    admin.logical.write("sys/policies/acl/held", {"policy": policy})
+    with Client(running.config(), auth=AppRole(*create_role(admin, "held", "held"))) as client:
+        lease = client.lease("database/creds/long")
+        with pytest.raises(ApprovalRequired), lease:
+            pass
 
 
 FORKING = """

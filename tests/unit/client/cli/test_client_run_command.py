@@ -163,3 +163,18 @@ def test_a_signal_that_arrives_while_the_program_starts_reaches_it_once(
     with supervisor._start({}) as process:
         process.terminate()
     assert process.returncode == -ended_by
+
+
+def test_splay_delays_a_change_but_not_beyond_the_lease(kept: run._Supervisor, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(run, "elapsed_s", clock := mock.Mock(return_value=0.0))
+    kept._splay = run.Splay(60, lambda: 0.5)
+    kept._secrets = mock.Mock(leased_until_s=math.inf, is_settling=False)
+    assert not kept._admits_change({"A": "new"}, {"A": "old"})
+    clock.return_value = 30
+    assert kept._admits_change({"A": "new"}, {"A": "old"})
+
+    kept._secrets.leased_until_s = 70
+    assert not kept._admits_change({"A": "new"}, {"A": "new"})
+    kept._secrets.leased_until_s = 3600  # the successor's
+    assert not kept._admits_change({"A": "newer"}, {"A": "new"})
+    assert kept._splay.due_s == 40
