@@ -58,6 +58,19 @@ export interface Listing {
   more: boolean;
 }
 
+/** Other fields also change with what a page does not show, such as a rotation's schedule. */
+const SHOWN_METADATA: (keyof Metadata)[] = [
+  "id",
+  "current_version",
+  "versions",
+  "deleted_time",
+  "description",
+  "tags",
+  "max_versions",
+  "cas_required",
+  "delete_version_after",
+];
+
 const LIST_LIMIT = 10_000;
 const QUERY_BYTES_MAX = 3000;
 /** The server accepts 100, and `readSummaries` adds one. */
@@ -175,7 +188,7 @@ function* batchesOf(names: string[]): Generator<string[]> {
 }
 
 export function readMetadata(secret: Item, signal?: AbortSignal): Promise<Metadata> {
-  return observe<Metadata>(apiPath(secret, "metadata"), { query: { details: true }, signal });
+  return observe<Metadata>(apiPath(secret, "metadata"), { fields: SHOWN_METADATA, query: { details: true }, signal });
 }
 
 export interface Author {
