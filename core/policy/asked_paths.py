@@ -120,8 +120,11 @@ async def read_policy_question(
         )
     kv_path = await locate_kv_path(txn, scope, asked.prefix)
     prefix = asked.prefix if kv_path is None else kv_path.api_path(operation)
-    note = f"this is a folder, so the answer is about everything below it: {prefix}*"
-    return PolicyQuestion(prefix, (note,), prefix if kv_path is None else kv_path.short_path())
+    split(prefix + ANY_NAME, operation)
+    notes = [f"this is a folder, so the answer is about everything below it: {prefix}*"]
+    if prefix == asked.prefix:  # a folder may be named like one of KV's routes
+        notes += (await resolve_api_path(txn, scope, prefix, operation))[1]
+    return PolicyQuestion(prefix, tuple(notes), prefix if kv_path is None else kv_path.short_path())
 
 
 def clean_path(typed: str) -> str:
