@@ -42,6 +42,7 @@ _LOCAL = (
     "person status",
     "policy fmt",
     "proxy",
+    "report",
     "request approve",
     "request complete",
     "request list",
