@@ -113,7 +113,7 @@ class DifferenceSearch:
         paths: list[dict[str, str]] = []
         for state in (self.replaced, self.snapshot):
             scopes = list((await stored_namespaces(state.begin())).scopes())
-            paths.append({one.uuid: one.path for one in (*scopes, *state.mounts.values())})
+            paths.append({one.uuid: one.path for one in scopes} | {one.uuid: one.path for one in state.mounts.values()})
             state.mounts |= {mount.prefix: mount for scope in scopes for mount in core_stores(scope)}
         self._removed_paths = tuple(path for uuid, path in paths[1].items() if uuid not in paths[0])
         async for digest in scan_tree(self.replaced.begin(), f"{PREFIX}/{DIFFERENCES}"):
