@@ -29,7 +29,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.effects import Check, Effect, Via, with_effects
+from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX
 from holdfast.proto.errors import Overloaded
@@ -61,9 +61,6 @@ _FOLDER: Mapping[str, Field] = {
     ),
     **period_fields(review.DEFAULT_HOURS),
 }
-
-_REVIEW_EFFECTS = (Effect("audit.search", "update /sys/audit-search", (Via("update folder", Check.GRANTED),)),)
-"""A review shows who read what, so it needs the right to search the audit log too."""
 
 _TOKEN: Mapping[str, Field] = {
     "accessor": Text("Accessor of the token, or its hash from an audit entry.", secret=True),
@@ -111,7 +108,7 @@ class AccessAnalysisEngine:
                 "folder", review.review_folder, "Show who can read a folder's secrets, and who did.", _FOLDER
             ),
         )
-        return with_effects(paths, _REVIEW_EFFECTS)
+        return with_effects(paths, (review.SEARCH_AUDIT_LOG,))
 
     def _declare(self, pattern: str, analysis: Analysis, help_: str, fields: Mapping[str, Field]) -> PathSpec:
         operation = OperationSpec(partial(self._handle, analysis), help_, fields, reads=True, serialize=False)

@@ -22,23 +22,31 @@ from holdfast.core.access.review_grants import Access, GrantIndex
 from holdfast.core.access.review_reads import GROUPING, Reader, Reading, describe_readings, list_readings
 from holdfast.core.audit_search.messages import SUCCESS, Filter, Gap, GapReason, Query, Result, SecretReads, format_time
 from holdfast.core.audit_search.parameters import describe_coverage, requested_period, requested_timeout_s
+from holdfast.core.identity import with_identity
 from holdfast.core.identity.names import add_names
 from holdfast.core.mounts.router import MountedEngine
 from holdfast.core.mounts.table import Mount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, StorageView
+from holdfast.core.plugin.effects import Check, Effect, Via
 from holdfast.core.plugin.internal.secret_facts import SecretFacts
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest
 from holdfast.core.policy.asked_paths import ANY_NAME, read_asked_path
 from holdfast.core.policy.kv_paths import SECRETS_FOLDER, is_versioned_kv
-from holdfast.proto.errors import InvalidArgument
+from holdfast.core.tokens import AuthenticatedToken
+from holdfast.proto.errors import InvalidArgument, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 DEFAULT_HOURS = 90 * 24
 
 PAGE_SECRETS_MAX = 2500
+
+SEARCH_AUDIT_LOG = Effect(
+    "audit.search", "update /sys/audit-search", (Via("update folder", Check.GRANTED, in_handler=True),)
+)
+"""A review shows who read what, so it needs the right to search the audit log too."""
 
 _COUNTING_S = 2.0
 """How long the first page counts the folder's secrets, for the client's progress line."""
@@ -84,6 +92,7 @@ class _Folder:
 async def review_folder(services: Services, ctx: HandlerContext, txn: Transaction) -> dict[str, Any]:
     """Return one page of a folder's review."""
     deadline = monotonic() + requested_timeout_s(ctx)
+    await _authorize_search(services, ctx, txn)
     folder = await _locate(services, ctx, txn)
     start, end = requested_period(ctx, DEFAULT_HOURS)
     after, limit = ctx.data["after"], ctx.data["limit"]
@@ -201,6 +210,17 @@ class _SharedAccess:
     access: Access
     last_reads: dict[Reader, str]
     secrets: int = 0
+
+
+async def _authorize_search(services: Services, ctx: HandlerContext, txn: Transaction) -> None:
+    """Raise PermissionDenied unless the caller may use `sys/audit-search`. An effect alone does not need its sudo."""
+    await ctx.authorize(SEARCH_AUDIT_LOG)
+    caller = ctx.caller
+    token = await with_identity(txn, AuthenticatedToken(caller.token_hash, caller.token, caller.scope))
+    access = AccessRequest(f"{ctx.scope.path.removeprefix(caller.scope.path)}sys/audit-search", Operation.UPDATE)
+    for holder in (token, *token.ceilings):
+        if not (await services.policies.decide(txn, holder, access)).grants_sudo:
+            raise PermissionDenied('permission denied: a review also requires "sudo" on sys/audit-search')
 
 
 async def _locate(services: Services, ctx: HandlerContext, txn: Transaction) -> _Folder:

@@ -158,7 +158,8 @@ async def test_a_review_needs_the_right_to_search_the_audit_log() -> None:
     async with audited_node(None) as node:
         await node.write_policy("analysis", analysis)
         await node.write_policy("search", search)
-        for policies in (["analysis"], ["search"]):
+        await node.write_policy("no-sudo", rule("sys/audit-search", "update"))
+        for policies in (["analysis"], ["search"], ["analysis", "no-sudo"]):
             token = (await node.create_token(*policies))["client_token"]
             with pytest.raises(PermissionDenied):
                 await node.ask("update", PATH, {"path": "secret"}, token=token)
