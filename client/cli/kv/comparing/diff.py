@@ -137,7 +137,7 @@ def _print(app: App, sides: Sequence[str], comparison: Comparison, *, show_value
         | (dict(one.values) if show_values else {})
         for one in comparison.mismatches
     ]
-    data = {"first": sides[0], "second": sides[1], "differences": differences}
+    data: dict[str, object] = {"first": sides[0], "second": sides[1], "differences": differences}
     data |= {"matching": comparison.matching, "failures": comparison.failures}
     lines = [f"--- {sides[0]}", f"+++ {sides[1]}"]
     lines += [_format_line(mismatch, show_values=show_values) for mismatch in comparison.mismatches]

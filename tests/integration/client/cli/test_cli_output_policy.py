@@ -123,7 +123,8 @@ class Examples:
         if line.startswith(ONLY_PRINT):
             assert not DECLINED.search(result.err), (line, result.err)
             return ""
-        if result.code == 1 and (DECLINED.search(result.err) or NEEDS_INPUT.search(result.err)):
+        declined_code = 2 if line.startswith(("kv check", "kv diff")) else 1  # their 1 means a difference
+        if result.code == declined_code and (DECLINED.search(result.err) or NEEDS_INPUT.search(result.err)):
             return ""
         assert (result.code, result.out[:6]) == (0, 'path "'), (line, result.err, result.out)
         return result.out
