@@ -55,6 +55,7 @@ GATED: dict[str, str] = {
     "core.policy.approvals:PendingRequest.precondition": "defer compares the level",
     "core.policy.approvals:PendingRequest.reason": "approval_routes._explain compares the level",
     "core.policy.approvals:PendingRequest.secret": "defer compares the level",
+    "core.request:Precondition": "only in PendingRequest.precondition",
     "core.removal.records:Removal.is_recorded": "true only from level 9",
     "core.removal.records:Removal.kept": "RemovalEngine._start requires the level",
     "core.tokens.batch_creators:BatchCreator": "record_creators compares the level",
