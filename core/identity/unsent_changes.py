@@ -3,7 +3,6 @@
 The indexes are never copied. Their changes only show which aliases and memberships the other history changed.
 """
 
-import dataclasses
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
@@ -17,12 +16,12 @@ from holdfast.core.identity.external_groups import with_standing_of
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
 from holdfast.core.identity.records import Alias, Entity, Group, with_former_names
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced, scan
 from holdfast.proto.errors import FailedPrecondition
 
 _DIFFERS = "the primary has another version, which may be newer"
-_DELETED = "the primary may have changed it since"
+_DELETED = "it was deleted"
 
 
 async def _split_entities(histories: Histories) -> AsyncIterator[ChangedObject]:
@@ -35,7 +34,8 @@ async def _split_entities(histories: Histories) -> AsyncIterator[ChangedObject]:
     async for path, record in paced(changed.items()):
         folder, *names = path.split("/")
         # Otherwise only the group was deleted, or an old record was purged.
-        if folder in ("member", deleted_entities.FOLDER) and names[-1] in by_entity:
+        is_of_entity = folder in ("member", deleted_entities.FOLDER) and names[-1] in by_entity
+        if is_of_entity and not await _is_departure(histories, path):
             by_entity[names[-1]][path] = record
     async for id_, records in paced(by_entity.items()):
         with suppress(BadRecord):  # its merge reports that
@@ -56,19 +56,11 @@ async def _is_departure(histories: Histories, path: str) -> bool:
     return all([await view.get(record) for view, record in (*records, (histories.serving, f"entity/{entity}"))])
 
 
-async def _split_entities_without_departures(histories: Histories) -> AsyncIterator[ChangedObject]:
-    async for changed in _split_entities(histories):
-        kept = {path: record for path, record in changed.records.items() if not await _is_departure(histories, path)}
-        yield dataclasses.replace(changed, records=kept)
-
-
 async def _split_departures(histories: Histories) -> AsyncIterator[ChangedObject]:
     async for path in paced(histories.changed):
         if await _is_departure(histories, path):
-            _, group, entity = path.split("/")
-            yield ChangedObject(
-                name=path, path=f"group/id/{group}", records={}, is_deletion=True, part_of=f"entity/id/{entity}"
-            )
+            group = _parse_group_id(path)
+            yield ChangedObject(name=path, path=f"group/id/{group}", records={}, is_deletion=True)
 
 
 async def _merge_departure(merge: Merge) -> None:
@@ -77,7 +69,7 @@ async def _merge_departure(merge: Merge) -> None:
     entity = await directory.entity(id_)
     if entity is None or group not in entity.groups or await directory.group(group) is None:
         return
-    if merge.propose(Step.RETIRE, "leaving the group also lifts what its policies deny"):
+    if merge.propose(Step.RETIRE, "the member was removed, which also lifts what the group's policies deny"):
         await directory.put_entity(await with_groups(directory, entity, join=(), leave=[group]), entity)
 
 
@@ -86,25 +78,19 @@ def _has_unsent_settings(merge: Merge, other: Entity | Group) -> bool:
     return other.settings_revision is UNSET or other.settings_revision > merge.context.replicated_revision
 
 
-async def _merge_removal(merge: Merge) -> None:
-    """Repeat a person's removal, or its end. No other change of their entity affects the removal."""
-    path = f"{removed_people.FOLDER}/{merge.name}"
-    if path not in merge.changed:
+async def _merge_return(merge: Merge) -> None:
+    """Repeat the end of a person's removal. The removal itself is a change of its own."""
+    if not merge.is_deleted(f"{removed_people.FOLDER}/{merge.name}"):
         return
     serving = await removed_people.load(merge.serving, merge.name)
-    other = await removed_people.load(merge.other, merge.name)
-    if other is not None:
-        is_missing = serving is None or not set(other.logins) <= set(serving.logins)
-        if is_missing and merge.propose(Step.RETIRE, "the person was removed, which rejects their logins and tokens"):
-            await removed_people.add(merge.serving, other)
-    elif serving is not None and serving.time >= merge.context.forked:
+    if serving is not None and serving.time >= merge.context.forked:
         merge.propose(Step.MANUAL, "the primary has removed the person since, so they stay removed")
     elif serving is not None and merge.propose(Step.CONFIGURE, "it lets a removed person return"):
         await removed_people.restore(merge.serving, merge.name, merge.context.now)
 
 
 async def _merge_entity(merge: Merge) -> None:
-    await _merge_removal(merge)
+    await _merge_return(merge)
     directory = Directory(merge.serving)
     path = f"entity/{merge.name}"
     serving = await directory.entity(merge.name)
@@ -131,9 +117,7 @@ async def _merge_entity(merge: Merge) -> None:
 async def _add_entity(merge: Merge, directory: Directory, other: Entity) -> None:
     if await directory.moved(other.id) is not None:
         raise FailedPrecondition("the primary has merged it into another entity: repeat the change there")
-    # A merged entity's tokens would work again.
-    merged = [Origin(f"entity/{id_}") for id_ in other.merged]
-    if merge.propose_addition(Origin(f"entity/{other.id}", other.created), *merged):
+    if merge.propose(Step.ADOPT, "the entity was created"):
         person = await removed_people.load(merge.other, other.id)
         await directory.put_entity(replace(other, removed=person is not None))
         if person is not None:
@@ -215,7 +199,7 @@ async def _merge_group(merge: Merge) -> None:
         return
     members = [id_ for id_ in other.members if await directory.group(id_) is not None]
     if serving is None:
-        if merge.propose_addition(Origin(f"group/{other.id}", other.created)):
+        if merge.propose(Step.ADOPT, "the group was created"):
             await _store_group(directory, replace(other, members=(), parents=()), None, members)
             await _join_new_parents(merge, directory, other)
         return
@@ -259,8 +243,6 @@ ENTITIES = MergeRule(
     after_restore=False,
 )
 
-ENTITIES_WITHOUT_DEPARTURES = dataclasses.replace(ENTITIES, split=_split_entities_without_departures)
-
 DEPARTURES = MergeRule(
     kind="membership",
     owned=("member/",),
@@ -270,7 +252,7 @@ DEPARTURES = MergeRule(
     shares_batches=True,
     after_restore=False,
 )
-"""With the previous rule, it replaces `ENTITIES`, so that each removal from a group is a change of its own."""
+"""Each removal from a group is a change of its own."""
 
 GROUPS = MergeRule(
     kind="identity",

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from holdfast.core.network.guard import RULES_NAME
 from holdfast.core.network.rules import NetworkRules, check_fits
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 
 _BREAK_GLASS = ""
 """The name of the object that is not a rule."""
@@ -44,14 +44,14 @@ async def _merge(merge: Merge) -> None:
         if serving.created is UNSET:
             merge.propose(Step.MANUAL, "it was deleted, or the primary has added it: if the former, delete it there")
             return
-        is_permitted = merge.propose(Step.RETIRE, "the primary may have changed it since")
+        is_permitted = merge.propose(Step.RETIRE, "it was deleted")
         del rules[merge.name]
     elif serving is not None and replace(other, created=serving.created) == serving:
         return
     else:
         check_fits(stored, merge.name, other.path)
         if serving is None:
-            is_permitted = merge.propose_addition(Origin(RULES_NAME, other.created))
+            is_permitted = merge.propose(Step.ADOPT, "it was created")
         else:
             is_permitted = merge.propose(Step.CONFIGURE, "the primary has another version, which may be newer")
         rules[merge.name] = other
@@ -64,7 +64,7 @@ def _end_break_glass(merge: Merge, stored: NetworkRules, unsent: NetworkRules) -
     suspension = stored.break_glass
     if suspension is None or unsent.break_glass is not None or suspension.until <= merge.context.now.timestamp():
         return
-    if suspension.opened < merge.context.forked.timestamp() and merge.propose(Step.RETIRE, "the primary may need it"):
+    if suspension.opened < merge.context.forked.timestamp() and merge.propose(Step.RETIRE, "the suspension was ended"):
         merge.serving.put(RULES_NAME, replace(stored, break_glass=None).encode())
 
 

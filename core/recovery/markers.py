@@ -1,9 +1,7 @@
 """Reads and writes the markers of what was applied, so that repeating a command revives nothing that was deleted since.
 
-After a failover, at the primary. `applied/` is in the shared and in the local area of the root namespace:
+After a failover, at the primary:
 
-applied/<epoch>/<digest>         copied records: empty, or the last record that an interrupted addition wrote
-applied/<epoch>-pruned           stands for all markers of that epoch, because another cluster may retain the changes
 <mount>/merged/<digest>-<step>   empty; a merge rule has taken that step for an object
 <mount>/merged/<digest>-progress the last record that an interrupted adoption wrote
 
@@ -16,23 +14,19 @@ local/restore/deleted/<digest>   empty; the same object by the digest of its nam
 """
 
 import hashlib
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import AsyncIterator, Callable, Iterable
 
 import msgspec
 
-from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import records
 from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Step
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.recovery.restore.differences import Difference
 from holdfast.core.recovery.restore.records import PREFIX
-from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.storage.decoding import FORMAT
 from holdfast.storage.transaction import Transaction
 
-APPLIED = "applied"
 MERGED = "merged"
 ADOPTED = "adopted"
 DISABLED = "disabled"
@@ -41,90 +35,7 @@ DELETED = "deleted"
 PATH_DIGEST_BYTES = 8
 
 _COMPLETE = b""
-_PRUNED_AT_ONCE = 500
 _ONCE = (Step.ADOPT, Step.RECOVER)
-
-
-@dataclass(frozen=True, kw_only=True)
-class Marker:
-    """The marker of one addition of copied records, which are written in the order of `Retained.position_of`."""
-
-    retained: Retained
-    path: str
-    stored: bytes | None
-    is_pruned: bool
-    also: Mapping[str, bytes] = field(default_factory=dict)
-    """Further markers that each batch writes."""
-
-    @classmethod
-    async def load(cls, retained: Retained, identity: str, txn: Transaction) -> Marker:
-        """identity: a storage path that identifies the addition."""
-        area = ROOT.local(APPLIED) if identity.startswith("local/") else ROOT.shared(APPLIED)
-        folder = f"{area}/{_digest(retained.epoch)}"
-        path = f"{folder}/{_digest(identity)}"
-        is_pruned = await txn.get(f"{folder}-pruned") is not None
-        return cls(retained=retained, path=path, stored=await txn.get(path), is_pruned=is_pruned)
-
-    def find_conflict(self, missing: Iterable[str]) -> str:
-        """Return why adding the records at these storage paths may undo a deletion; empty if it cannot."""
-        if self.is_pruned:
-            return "the former primary has applied or discarded it, and the primary may have removed it since"
-        if self.stored is None:
-            return ""
-        position_of = self.retained.position_of
-        last = position_of(self.stored.decode())
-        if self.stored == _COMPLETE or any(position_of(path) <= last for path in missing):
-            return "it was applied before, and the primary has removed it since"
-        return ""
-
-    def encode(self, written: Iterable[str], *, is_last: bool) -> dict[str, bytes]:
-        """Return the markers for the batch that writes these storage paths."""
-        if is_last or self.stored == _COMPLETE:
-            return {**self.also, self.path: _COMPLETE}
-        earlier = [] if self.stored is None else [self.stored.decode()]
-        return {**self.also, self.path: max([*earlier, *written], key=self.retained.position_of).encode()}
-
-
-@dataclass(frozen=True)
-class AreaMarkers:
-    """The markers of an area's copied records, which are applied either all at once or object by object.
-
-    The first object sets the area's own marker to the area's last record, which no interrupted addition leaves. Adding
-    all records at once is then a conflict, and for single objects their own markers decide.
-    """
-
-    retained: Retained
-    first: str
-    """The least storage path of the area's unsent records, which identifies them."""
-    last: str
-    """The storage path of the one that was written last."""
-
-    async def check_object(self, identity: str, missing: Iterable[str], txn: Transaction) -> tuple[Marker, str]:
-        """Return the marker of one object's addition, and why that may undo a deletion. identity: its main record."""
-        missing = list(missing)
-        whole = await Marker.load(self.retained, self.first, txn)
-        own = await Marker.load(self.retained, f"{identity}#object", txn)
-        conflict = own.find_conflict(missing)
-        for path in missing:  # a record loses its owner when the primary deletes the object that names it
-            if not conflict and path != identity:
-                conflict = (await Marker.load(self.retained, f"{path}#object", txn)).find_conflict([path])
-        if whole.stored is None:
-            return replace(own, also={whole.path: self.last.encode()}), conflict
-        if whole.stored == self.last.encode():
-            return own, conflict
-        return replace(own, also=whole.encode(missing, is_last=False)), conflict or whole.find_conflict(missing)
-
-
-async def prune_some(txn: Transaction, epoch: str) -> bool:
-    """Delete some markers of an epoch, and return whether there were any."""
-    for area in (ROOT.shared(APPLIED), ROOT.local(APPLIED)):
-        folder = f"{area}/{_digest(epoch)}"
-        if names := await txn.list(folder, limit=_PRUNED_AT_ONCE):
-            txn.put(f"{folder}-pruned", b"")
-            for name in names:
-                txn.delete(f"{folder}/{name}")
-            return True
-    return False
 
 
 class MergeMarkers:

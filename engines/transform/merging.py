@@ -76,13 +76,14 @@ async def _merge(merge: Merge) -> None:
 
 async def _adopt(merge: Merge, other: Transformation, key: bytes | None) -> None:
     origin = Origin(f"transformation/{merge.name}", other.created)
-    formats = [path for path in merge.changed if path.startswith(("template/", "alphabet/"))]
-    missing = [Origin(path) for path in formats if await merge.serving.get(path) is None]
     if key is not None and merge.needs_recovery(origin):
         if merge.propose(Step.RECOVER, "the primary may have deleted this transformation"):
             await _add(merge, merge.context.new_name, replace(other, allowed_roles=(), created=merge.context.now), key)
-    elif merge.propose_addition(origin, *missing, detail="the transformation was created"):
-        is_limited = merge.context.after_restore and other.type != MASKING
+    elif other.type == MASKING and not merge.context.after_restore:  # it has nothing to decode
+        if merge.propose(Step.CONFIGURE, "the transformation was created"):
+            await _add(merge, merge.name, other, key)
+    elif merge.propose_addition(origin, detail="the transformation was created"):
+        is_limited = merge.context.only_decrypts and other.type != MASKING
         await _add(merge, merge.name, replace(other, decode_only=True) if is_limited else other, key)
 
 
@@ -234,7 +235,7 @@ def _format_rule(kind: str) -> MergeRule:
             merge.propose(
                 Step.MANUAL, "each history has its own: the other is added only once the serving one is deleted"
             )
-        elif merge.propose_addition(Origin(path)):
+        elif merge.propose(Step.ADOPT, "it was created"):
             merge.serving.put(path, other)
 
     split = split_by_name(folder, folder)
@@ -246,7 +247,7 @@ MERGE_RULES = (
         kind="key",
         owned=_FOLDERS,
         bulk=_BULK,
-        attached=("value/", f"{DUE}/", "history/"),
+        adopts_unforced=True,
         added_in_order=("token/",),
         split=_split,
         merge=_merge,

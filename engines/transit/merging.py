@@ -146,7 +146,7 @@ async def _adopt_key(merge: Merge, other: _Stored) -> None:
     secrets = await _take_material(merge, key, key.versions)
     if (await rules(merge.serving)).azure_vault:
         key = replace(key, exportable=False, allow_plaintext_backup=False)
-    if merge.context.after_restore:
+    if merge.context.only_decrypts:
         key = await _with_fresh_version(merge, key, key.versions, secrets)
     await _save(merge, None, _Stored(key, other.deletion), secrets)
 
@@ -188,7 +188,7 @@ class _KeyMerge:
         await self._adopt_private_keys()
         await self._retire_versions()
         await self._configure()
-        if merge.context.after_restore and self._added:
+        if merge.context.only_decrypts and self._added:
             self._key = await _with_fresh_version(merge, self._key, self._added, self._secrets)
         await self._repeat_soft_deletion()
         await _save(merge, self._serving, _Stored(self._key, self._deletion), self._secrets)
@@ -233,7 +233,8 @@ class _KeyMerge:
             return
         is_disabled = self._has_serving_disabled()
         remark = f" (once adopted, {_STAYS_DISABLED})" if is_disabled else _describe_renewal(self._merge, other)
-        if not self._merge.propose(Step.ADOPT, f"version {format_ranges(later)} was created{remark}"):
+        step = Step.ADOPT if _can_generate(other) else self._adoption_that_stops_encryption()
+        if not self._merge.propose(step, f"version {format_ranges(later)} was created{remark}"):
             return
         if is_disabled:
             self._merge.warnings.append(f"version {format_ranges(later)} was adopted, but {_STAYS_DISABLED}")
@@ -253,6 +254,10 @@ class _KeyMerge:
         retired = [number for number in later if is_retired or number < other.min_decryption]
         self._key = _with_attributes(merged, [*trimmed, *retired], enabled=False)
 
+    def _adoption_that_stops_encryption(self) -> Step:
+        """After a failover, clients are using the key, so an adoption that would expire it needs `-force`."""
+        return Step.ADOPT if self._merge.context.after_restore else Step.CONFIGURE
+
     def _has_serving_disabled(self) -> bool:
         """Return whether an enabled later version would undo the disabling of the key.
 
@@ -269,7 +274,8 @@ class _KeyMerge:
             version = self._key.versions[number]
             if version.has_private or not self._other.versions[number].has_private:
                 continue
-            if self._merge.propose(Step.ADOPT, f"the private key of version {number} was imported"):
+            step = self._adoption_that_stops_encryption()
+            if self._merge.propose(step, f"the private key of version {number} was imported"):
                 self._secrets |= await _take_material(self._merge, self._other, [number])
                 self._key = replace(
                     self._key, versions=self._key.versions | {number: replace(version, has_private=True)}
@@ -525,7 +531,7 @@ def create_merge_rules(hsm: Hsm) -> tuple[MergeRule, ...]:
         kind="key",
         owned=(_LIVE, _DELETED, _MATERIAL, f"{store.DUE}/", f"{PURGE}/", f"{LEFTOVER}/"),
         bulk=(_MATERIAL,),
-        attached=(_MATERIAL, f"{store.DUE}/", f"{PURGE}/"),
+        adopts_unforced=True,
         split=_split,
         merge=_merge,
         check_decrypts=partial(check_decrypts, hsm),

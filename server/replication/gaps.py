@@ -38,7 +38,7 @@ class Gaps:
         return (
             f"This cluster has no data for {shown}, which a paths filter may have excluded. Clusters that have the data"
             " retain it when they follow this one, but stop serving it. To restore it, run `holdfast operator"
-            " replication unsent apply` at the old primary or at one of its secondaries."
+            " replication unsent apply -force PATH` at the old primary or at one of its secondaries."
         )
 
 

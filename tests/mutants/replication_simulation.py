@@ -38,7 +38,6 @@ EXPECTED_VIOLATIONS = {
     },
     "ledger": {
         "unsent_resource_policy_is_omitted": ("unlisted",),
-        "absent_object_is_taken_for_new": ("undone",),
         "unsent_keys_are_copied": ("overwritten",),
         "repair_sets_the_newer_password": ("revived",),
         "replaced_state_counts_as_later": ("return", "revived", "lost"),

@@ -4,6 +4,7 @@ from mutants.edit import Edit
 from mutants.mutant import Mutant
 
 _TEST = "tests/unit/core/recovery/merge/test_merge_objects.py::test_"
+_PLAIN = "tests/unit/core/recovery/test_plain_apply.py::test_"
 
 MUTANTS = (
     Mutant(
@@ -13,20 +14,15 @@ MUTANTS = (
         (f"{_TEST}restriction_of_a_secret_that_the_primary_wrote_is_forced",),
     ),
     Mutant(
-        "absent_object_is_taken_for_new",
-        "an entity or a group that the new primary has deleted returns without -force",
-        Edit(
-            "core/plugin/internal/merging.py",
-            "Merge.are_new",
-            "bool(origins) and all(map(self.context.is_new, origins))",
-            "True",
-        ),
-        (f"{_TEST}objects_that_the_primary_deleted_return_only_with_force",),
+        "unsent_expiry_is_repeated",
+        "a plain apply ends a token that only expired at the old primary",
+        Edit("core/recovery/unsent/credentials.py", "plan_token", "ending is Ending.EXPIRY", "False"),
+        (f"{_PLAIN}expiry_is_never_repeated",),
     ),
     Mutant(
-        "rule_bypasses_the_gate",
-        "a rule that does not ask whether an object is new revives it without -force",
-        Edit("core/recovery/merge/gate.py", "passes", "not merge.is_new(path)", "False"),
-        ("tests/unit/core/recovery/merge/test_merge_gate.py::test_rule_that_adopts_everything_adds_only_what_is_new",),
+        "secret_does_not_wait_for_access",
+        "a plain apply adds a secret that an unsent policy denies",
+        Edit("core/recovery/unsent/judge.py", "Judge.plan", "change.path.startswith(prefix)", "False"),
+        (f"{_PLAIN}secret_waits_for_an_undecided_change_of_access",),
     ),
 )

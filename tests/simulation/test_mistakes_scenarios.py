@@ -209,7 +209,9 @@ def test_superseded_performance_secondary_retains_shared_writes_that_its_success
         assert await list_unsent(world, paris) >= {"secret/last-copy", "secret/first"}
         await promote(world, berlin)
         await asyncio.sleep(5)
-        applied = (await world.execute(Command(paris, UNSENT))).data["applied"]
+        applied = (
+            await world.execute(Command(paris, UNSENT, {"path": "secret", "force": True, "confirm": True}))
+        ).data["applied"]
         assert {change["path"] for change in applied} >= {"secret/last-copy", "secret/first"}
 
     run(scenario)

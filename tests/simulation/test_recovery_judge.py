@@ -17,10 +17,9 @@ def test_every_mount_type_has_a_kind() -> None:
 
 
 @pytest.mark.parametrize("rotates", [False, True])
-@pytest.mark.parametrize("detailed", [True, pytest.param(False, marks=EXHAUSTIVE)])
-def test_plain_apply_revives_and_loses_nothing(rotates: bool, detailed: bool) -> None:
+def test_plain_apply_revives_and_loses_nothing(rotates: bool) -> None:
     async def test(london: Site, paris: Site) -> None:
-        faults = await judge_failover(london, paris, rotates=rotates, detailed=detailed)
+        faults = await judge_failover(london, paris, rotates=rotates)
         assert not faults, "\n".join(faults)
 
     run_with_only(test, create_plugins(), count=2)

@@ -1,12 +1,15 @@
 """`holdfast operator replication unsent`: the changes that this cluster had and a promoted cluster lacked."""
 
 import json
+import re
 from collections.abc import Mapping, Sequence
+from itertools import batched
 from typing import Any
 
 import click
 
 from holdfast.client.cli.app import App, pass_app
+from holdfast.client.cli.differences import Difference
 from holdfast.client.cli.flags import yes_option
 from holdfast.client.cli.groups import SETTINGS, Group
 from holdfast.client.cli.output.errors import EXIT_REMOTE
@@ -17,9 +20,7 @@ from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
 _UNSENT = f"{DR}/unsent"
 _PAGE_SIZE = 1000
 
-_id_option = click.option(
-    "--id", "change_id", metavar="ID", help="Select only the change with this ID in `unsent list`."
-)
+_ID = re.compile("[0-9a-f]{12}")
 
 
 @click.group(cls=Group, context_settings=SETTINGS)
@@ -56,7 +57,7 @@ def list_changes(app: App, path: str) -> None:
 
 @unsent.command(context_settings=SETTINGS)
 @click.argument("path", default="")
-@_id_option
+@click.option("--id", "change_id", metavar="ID", help="Select the change with this ID in `unsent list`.")
 @pass_app
 def read(app: App, path: str, change_id: str | None = None) -> None:
     """Show a change as it is at the primary, and as it is unsent.
@@ -93,57 +94,83 @@ def read(app: App, path: str, change_id: str | None = None) -> None:
 
 @unsent.command(context_settings=SETTINGS)
 @click.argument("path", default="")
-@_id_option
-@click.option("--dry-run", is_flag=True, help="List what would be re-applied and skipped. Change nothing.")
+@click.option("--id", "ids", multiple=True, metavar="ID", help="Select these changes. Repeat it, or use commas.")
 @click.option("--force", is_flag=True, help="Also re-apply changes that have a conflict. Requires PATH or -id.")
+@click.option(
+    "--skip",
+    multiple=True,
+    metavar="ID|PATH",
+    help="Leave out a change, or the conflicts and blocked changes at or below a path, now and later. Repeatable.",
+)
 @click.option("--recover-as", default="", metavar="NAME", help="Store the colliding key at PATH under this name.")
+@click.option("--dry-run", is_flag=True, help="List what would be re-applied. Change nothing.")
 @yes_option
 @pass_app
 def apply(
     app: App,
     path: str,
-    force: bool,  # noqa: FBT001
-    yes: bool,  # noqa: FBT001
-    recover_as: str = "",
     *,
-    change_id: str | None = None,
-    dry_run: bool = False,
+    ids: Sequence[str],
+    force: bool,
+    skip: Sequence[str],
+    recover_as: str,
+    dry_run: bool,
+    yes: bool,
 ) -> None:
     """Re-apply unsent changes at the primary.
 
-    PATH limits the changes to those at or below it, and -id to one. Changes that have a conflict are skipped and
-    listed, and the exit code is then 2. No flag overwrites a key: where both clusters created the same version, the
-    primary's stays, and -recover-as stores the other key, disabled.
+    Without -force, it only repeats revocations and removals of people, adds keys for decryption, and adds KV versions.
+    Force or skip every other change: the exit code is 2 while any remains. No flag overwrites a key: where both
+    clusters created the same version, the primary's stays, and -recover-as stores the other key, disabled.
 
     \b
     Examples:
       holdfast operator replication unsent apply -dry-run
       holdfast operator replication unsent apply
-      holdfast operator replication unsent apply -force -id=5f0c2a9be417
+      holdfast operator replication unsent apply -force -id=5f0c2a9be417,77d1e0c4a923
       holdfast operator replication unsent apply -force secret/myapp
+      holdfast operator replication unsent apply -skip=auth/token -skip=0b6e41d29c58
       holdfast operator replication unsent apply -recover-as=orders-london transit/keys/orders
     """
-    parameters = {"path": path, "force": force, "detailed": True} | ({"recover_as": recover_as} if recover_as else {})
-    question = "The unsent changes, including deletions and revocations, take effect at the primary."
-    if change_id is not None:
-        change = _find_change(app, change_id, path)
-        question = f"This change takes effect at the primary:\n\n{_table([change])}\n\n"
-        parameters["id"] = change_id
-    if dry_run:
-        _preview(app, parameters)
+    ids = [one.strip() for several in ids for one in several.split(",")]
+    if ids and path:
+        raise click.UsageError("-id already selects the changes: omit PATH.")
+    if not all(map(_ID.fullmatch, ids)):
+        raise click.UsageError("-id is empty or malformed: pass the IDs of changes from `unsent list`.")
+    skipped = _find_skipped(app, skip)
+    parameters: dict[str, Any] = {"path": path, "force": force} | ({"recover_as": recover_as} if recover_as else {})
+    if ids:
+        parameters["ids"] = ids
+    if skipped:
+        parameters["skip"] = [change["id"] for change in skipped]
+        if both := set(ids).intersection(parameters["skip"]):
+            raise click.UsageError(f"the change {min(both)} is both selected and skipped.")
+    if not (dry_run or force or skipped):
+        app.confirm("The pending changes, including revocations, take effect at the primary.", yes=yes)
+        _apply(app, [parameters])
         return
-    app.confirm(question, yes=yes)
-    result = _write(app, parameters)
-    applied: list[Mapping[str, Any]] = [*result["applied"]]
-    while result["more"]:
-        result = _write(app, parameters)
-        applied += result["applied"]
-    skipped, skipped_count = result["skipped"], result["skipped_count"]
-    summary = f"Changes re-applied: {len(applied)}. {_describe_skipped(result)}"
-    app.print_target()
-    app.show_data({"applied": applied, "skipped": skipped, "skipped_count": skipped_count}, lambda: summary)
-    if skipped_count:
-        click.get_current_context().exit(EXIT_REMOTE)
+    preview = (_write if skipped else _read)(app, parameters | {"preview": True})
+    text = "\n\n".join(filter(None, [_list("to re-apply", preview["applied"]), skipped and _list("to skip", skipped)]))
+    if dry_run:
+        app.show_data(
+            _select_fields(preview), lambda: f"Dry run: nothing was changed.\n{text}\n\n{_describe_rest(preview)}"
+        )
+        return
+    selected = [change["id"] for change in preview["applied"]]
+    asks = app.interactive and not app.follows(Difference.PROMPTS)
+    if force and path and len(selected) > 1 and not (yes or asks):
+        raise click.UsageError(f"the path selects several changes: pass -yes, or select them with -id.\n\n{text}")
+    app.confirm(f"{text}\n\n", yes=yes)
+    if not (force and path):
+        _apply(app, [parameters])
+    elif selected:  # only what the preview has listed
+        _apply(
+            app,
+            [parameters | {"path": "", "ids": some} for some in batched(selected, _PAGE_SIZE, strict=False)],
+            preview,
+        )
+    else:
+        _apply(app, [parameters | {"force": False}], preview)
 
 
 @unsent.command(context_settings=SETTINGS)
@@ -163,6 +190,35 @@ def discard(app: App, yes: bool) -> None:  # noqa: FBT001
     app.print_message("The unsent changes were discarded.")
 
 
+def _find_skipped(app: App, selectors: Sequence[str]) -> list[Mapping[str, Any]]:
+    """Return the changes that `-skip` names. A path leaves out the pending ones, which may be revocations."""
+    names = [name.strip() for selector in selectors for name in selector.split(",")]
+    if not all(name.strip("/") for name in names):
+        raise click.UsageError("-skip is empty: pass an ID or a path from `unsent list`.")
+    ids = [name for name in names if _ID.fullmatch(name)]
+    changes = _load_changes(app, {"ids": ids}) if ids else []
+    for path in (name for name in names if name not in ids):
+        if not (found := _load_changes(app, {"path": path})):
+            raise NotFound(f"no unsent change is at or below {path}: see `unsent list`")
+        changes += [change for change in found if change["status"] in ("conflict", "blocked")]
+    return list({change["id"]: change for change in changes}.values())
+
+
+def _apply(app: App, requests: Sequence[Mapping[str, Any]], preview: Mapping[str, Any] | None = None) -> None:
+    """Send the requests, and report the result. preview: knows which selected changes the requests leave out."""
+    applied: list[Mapping[str, Any]] = []
+    for parameters in requests:
+        result: dict[str, Any] = {"more": True}
+        while result["more"]:
+            result = _write(app, parameters)
+            applied += result["applied"]
+    result = _select_fields({**(preview or result), "applied": applied, "remaining": result["remaining"]})
+    app.print_target()
+    app.show_data(result, lambda: f"Changes re-applied: {len(applied)}.\n{_describe_rest(result)}")
+    if result["remaining"]:
+        click.get_current_context().exit(EXIT_REMOTE)
+
+
 def _write(app: App, parameters: Mapping[str, Any]) -> dict[str, Any]:
     with app.client(attempt_timeout_s=app.config().timeout_s) as client:
         return client.logical.write(_UNSENT, parameters).data or {}
@@ -177,8 +233,8 @@ def _read(app: App, parameters: Mapping[str, Any], path: str = _UNSENT) -> dict[
     return data
 
 
-def _load_changes(app: App, selection: Mapping[str, str]) -> list[Mapping[str, Any]]:
-    parameters = {**selection, "detailed": True, "limit": _PAGE_SIZE, "after": ""}
+def _load_changes(app: App, selection: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    parameters = {**selection, "limit": _PAGE_SIZE, "after": ""}
     page = _read(app, parameters)
     changes = [*page["changes"]]
     while page["next"]:
@@ -226,24 +282,23 @@ def _compare(primary: Mapping[str, Any], unsent_side: Mapping[str, Any]) -> str:
     return "\n\n".join([*errors, table(["  Field", *columns], rows)])
 
 
-def _preview(app: App, parameters: dict[str, Any]) -> None:
-    result = _read(app, parameters | {"preview": True})
-    applied = _removals_first(result["applied"])
-    listed = f"\n\n{_table(applied)}" if applied else ""
-    text = f"Dry run: nothing was changed.\nChanges to re-apply: {len(applied)}.{listed}\n\n{_describe_skipped(result)}"
-    app.show_data({name: result[name] for name in ("applied", "skipped", "skipped_count")}, lambda: text)
+def _select_fields(result: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: result[name] for name in ("applied", "skipped", "skipped_count", "remaining")}
 
 
-def _describe_skipped(result: Mapping[str, Any]) -> str:
-    skipped = _removals_first(result["skipped"])
-    summary = f"Skipped: {result['skipped_count']}."
-    if result["skipped_count"] > len(skipped):
-        summary += f" The first {len(skipped)} follow; `unsent list` shows all of them."
-    return f"{summary}\n\n{_table(skipped)}" if skipped else summary
+def _list(title: str, changes: Sequence[Mapping[str, Any]]) -> str:
+    return f"Changes {title}: {len(changes)}." + (f"\n\n{_table(_removals_first(changes))}" if changes else "")
+
+
+def _describe_rest(result: Mapping[str, Any]) -> str:
+    if not result["remaining"]:
+        return "No change remains."
+    summary = f"Changes that remain: {result['remaining']}. Decide each in `unsent list` with -force or -skip."
+    return f"{summary}\n\n{_table(_removals_first(result['skipped']))}" if result["skipped"] else summary
 
 
 def _removals_first(changes: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    return sorted(changes, key=lambda change: (change["action"] == "write", change["path"]))
+    return sorted(changes, key=lambda one: (one["status"] == "skipped", one["action"] == "write", one["path"]))
 
 
 def _format_time(change: Mapping[str, Any]) -> str:
@@ -262,6 +317,7 @@ def _table(changes: Sequence[Mapping[str, Any]]) -> str:
                 "Path": change["path"],
                 "Kind": change["kind"],
                 "Action": change["action"],
+                "Effect": change["effect"],
                 "Name": change.get("name", ""),
                 "Time": _format_time(change),
                 "ID": change.get("id", ""),

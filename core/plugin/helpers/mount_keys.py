@@ -39,10 +39,10 @@ def mount_key_rule(path: str, api_path: str) -> MergeRule:
         if other in (serving, await merge.serving.get(adopted_path)):
             return
         if merge.propose_addition(Origin(merge.name)):
-            may_serve = serving is None and merge.name == path and not merge.context.after_restore
+            may_serve = serving is None and merge.name == path and not merge.context.only_decrypts
             merge.serving.put(path if may_serve else adopted_path, other)
 
-    return MergeRule(kind="key", owned=(path, f"{folder}/"), split=split, merge=merge_key)
+    return MergeRule(kind="key", owned=(path, f"{folder}/"), split=split, merge=merge_key, adopts_unforced=True)
 
 
 def _adopted_folder(path: str) -> str:

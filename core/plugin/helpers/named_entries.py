@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 
 _DIFFERS = "the primary has another version, which may be newer"
 
@@ -41,7 +41,7 @@ def entries_rule(
             return
         record = add(stored, unsent, merge.name)
         if serving is None:
-            is_permitted = merge.propose_addition(Origin(path))
+            is_permitted = merge.propose(Step.ADOPT, "it was created")
         else:
             is_permitted = merge.propose(Step.CONFIGURE, _DIFFERS)
         if is_permitted:

@@ -6,12 +6,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin.helpers.azure_vault import PROTECTED, mark_protected
-from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Origin, Step
-
-
-def _propose(merge: Merge, path: str, *, is_stored: bool) -> bool:
-    differs = "the primary has other settings, which may be newer"
-    return merge.propose(Step.CONFIGURE, differs) if is_stored else merge.propose_addition(Origin(path), doubt=differs)
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 
 
 def settings_rule(path: str, decode: Callable[[bytes | None], Any], *, window_field: str) -> MergeRule:
@@ -22,8 +17,7 @@ def settings_rule(path: str, decode: Callable[[bytes | None], Any], *, window_fi
             yield ChangedObject(name=path, path=path, records={path: record})
 
     async def merge_settings(merge: Merge) -> None:
-        stored = await merge.serving.get(path)
-        serving = decode(stored)
+        serving = decode(await merge.serving.get(path))
         other = decode(merge.changed[path])
         kept: dict[str, object] = {}
         if serving.azure_vault:
@@ -33,7 +27,7 @@ def settings_rule(path: str, decode: Callable[[bytes | None], Any], *, window_fi
         if serving.purge_protection or (serving.azure_vault and not other.azure_vault):
             kept[window_field] = max(getattr(serving, window_field), getattr(other, window_field))
         merged = msgspec.structs.replace(other, **kept)
-        if merged != serving and _propose(merge, path, is_stored=stored is not None):
+        if merged != serving and merge.propose(Step.CONFIGURE, "the primary has other settings, which may be newer"):
             merge.serving.put(path, msgspec.msgpack.encode(merged))
             await mark_protected(merge.serving, merged)
         if merged != other:
@@ -44,6 +38,5 @@ def settings_rule(path: str, decode: Callable[[bytes | None], Any], *, window_fi
         owned=(path, PROTECTED),
         split=split,
         merge=merge_settings,
-        marks_adoption=False,
         after_restore=False,
     )

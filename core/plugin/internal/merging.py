@@ -47,14 +47,12 @@ class Step(enum.StrEnum):
 
 @dataclass(frozen=True)
 class Origin:
-    """What can show when the other history created something. A rule states it, and the gate judges it."""
+    """What can show when the other history created a key."""
 
     path: str
     """A record that it has had since its creation. The former primary logged which records it created."""
     created: datetime | UnsetType | None = None
     """Its creation time, which no later write changes."""
-    is_never_removed: bool = False
-    """Whether the serving history logs every removal of such an object, and has logged none since the fork."""
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
@@ -116,6 +114,11 @@ class MergeContext:
     was_deleted: bool = False
     """Whether a repair has repeated the object's deletion by disabling it. It may have been enabled since."""
 
+    @property
+    def only_decrypts(self) -> bool:
+        """Whether adopted key material may only decrypt and verify, because no operator has chosen it."""
+        return Step.CONFIGURE not in self.permitted
+
 
 @dataclass(frozen=True, kw_only=True, repr=False)
 class Merge(Histories):
@@ -124,8 +127,8 @@ class Merge(Histories):
     name: str
     context: MergeContext
     proposed: list[tuple[Step, str]] = field(default_factory=list)
-    adopted: list[Origin] = field(default_factory=list)
-    """The origins of the objects that `propose_addition` let the rule add."""
+    effects: dict[Step, str] = field(default_factory=dict)
+    """What a step does after a failover, if its detail only says why it needs a decision."""
     ciphertexts: list[Ciphertext] = field(default_factory=list)
     """Nothing of the merge is written unless the serving history can decrypt these."""
     disabled: set[str] = field(default_factory=set)
@@ -159,13 +162,8 @@ class Merge(Histories):
         return self.context.after_restore or (bool(origins) and all(map(self.context.is_new, origins)))
 
     def propose_addition(self, *origins: Origin, detail: str = "it was created", doubt: str = MAY_BE_REMOVED) -> bool:
-        """Propose to add an object that the serving history lacks. Unless it is new, that needs `-force`."""
-        if not self.are_new(*origins):
-            return self.propose(Step.CONFIGURE, doubt)
-        is_taken = self.propose(Step.ADOPT, detail)
-        if is_taken:
-            self.adopted.extend(origins)
-        return is_taken
+        """Propose to add a key that the serving history lacks. Unless it is new, that needs `-force`."""
+        return self.propose(Step.ADOPT, detail) if self.are_new(*origins) else self.propose(Step.CONFIGURE, doubt)
 
     def needs_recovery(self, *origins: Origin) -> bool:
         """Return whether a key that the serving history lacks is not new, although that history received its mount.
@@ -223,8 +221,6 @@ class ChangedObject:
     """Whether it resolves another unsent change, and so is listed and applied only by its exact path."""
     is_deletion: bool = False
     """Whether the other history removed it. Deletions are applied first, because they free names."""
-    part_of: str = ""
-    """The API path of another object, which selects this change too."""
     summary: Mapping[str, Any] | None = None
     """Describes a secret in `unsent list`. Its main record is then the first of `records`."""
     read: Callable[[], dict[str, Any]] | None = None
@@ -247,8 +243,6 @@ class MergeRule:
     merge: Callable[[Merge], Awaitable[None]]
     bulk: tuple[str, ...] = ()
     """The folders whose records may take several batches. They are added before the others, and deleted after them."""
-    attached: tuple[str, ...] = ()
-    """The folders of versions and indexes, which have no effect unless another record refers to them."""
     added_in_order: tuple[str, ...] = ()
     """Those of `bulk` whose records take effect one by one. `merge` adds them by path, after `added_until`."""
     protects: Callable[[Histories, str], Awaitable[bool]] | None = None
@@ -259,6 +253,8 @@ class MergeRule:
     """Whether one object has independent keys, so that the deletion of one says nothing about the others."""
     copies_unprotected: bool = False
     """Whether `unsent apply` copies even the owned records, unless `protects` objects."""
+    adopts_unforced: bool = False
+    """Whether a plain `unsent apply` takes `Step.ADOPT`. That must give no access and end nothing."""
     retires_unforced: bool = False
     """Whether `Step.RETIRE` cannot undo a change of the serving history."""
     marks_adoption: bool = True

@@ -6,7 +6,6 @@ from dataclasses import dataclass, field, replace
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.internal.merging import (
-    MAY_BE_REMOVED,
     ChangedObject,
     Ciphertext,
     Merge,
@@ -17,7 +16,6 @@ from holdfast.core.plugin.internal.merging import (
 )
 from holdfast.core.plugin.names import paced
 from holdfast.core.recovery.markers import load_progress
-from holdfast.core.recovery.merge import gate
 from holdfast.core.recovery.merge.draft import Draft
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 from holdfast.storage.transaction import Transaction
@@ -66,6 +64,7 @@ class MergePlan:
     ciphertexts: Sequence[Ciphertext] = ()
     warnings: Sequence[str] = ()
     consequences: Mapping[Step, str] = field(default_factory=dict)
+    effects: Mapping[Step, str] = field(default_factory=dict)
 
 
 async def plan_merge(
@@ -104,8 +103,6 @@ async def _plan(rule: MergeRule, changed: ChangedObject, draft: Draft, context: 
         return MergePlan(remaining=[(Step.MANUAL, error.message)])
     taken = [(step, detail) for step, detail in merge.proposed if step in context.permitted]
     remaining = [(step, detail) for step, detail in merge.proposed if step not in context.permitted]
-    if taken and not await gate.passes(rule, merge, draft):
-        return MergePlan(remaining=[(Step.CONFIGURE, MAY_BE_REMOVED), *remaining])
     pages = await _paginate(rule, draft) if taken else ()
     disabled = list(map(draft.locate, merge.disabled))
     return MergePlan(
@@ -116,6 +113,7 @@ async def _plan(rule: MergeRule, changed: ChangedObject, draft: Draft, context: 
         ciphertexts=merge.ciphertexts,
         warnings=merge.warnings,
         consequences=merge.consequences,
+        effects=merge.effects,
     )
 
 

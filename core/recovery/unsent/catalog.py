@@ -10,10 +10,10 @@ from functools import partial
 from typing import Any
 
 from holdfast.core.background.garbage_collection import scopes_after
-from holdfast.core.fairness.queue import Tenant
+from holdfast.core.identity import identity_prefix
 from holdfast.core.identity.mfa.merging import MFA_KEYS, MFA_SETTINGS
 from holdfast.core.identity.oidc.merging import CLIENTS, NAMED_KEYS
-from holdfast.core.identity.unsent_changes import DEPARTURES, ENTITIES, ENTITIES_WITHOUT_DEPARTURES, GROUPS
+from holdfast.core.identity.unsent_changes import DEPARTURES, ENTITIES, GROUPS
 from holdfast.core.imports.state import IMPORT_PATH, STATE_PATH, Phase, decode_state, import_state
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.tombstones import is_tombstone
@@ -24,30 +24,30 @@ from holdfast.core.network.merging import NETWORK_RULES
 from holdfast.core.notifications import records as notifications
 from holdfast.core.plugin import obligations
 from holdfast.core.plugin.bad_records import BadRecord
+from holdfast.core.plugin.internal import endings
 from holdfast.core.plugin.internal.layout import Lookup
 from holdfast.core.plugin.internal.merging import ChangedObject, MergeContext, MergeRule
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.records import decoded
 from holdfast.core.quotas.merging import QUOTAS
-from holdfast.core.recovery.markers import APPLIED
 from holdfast.core.recovery.paths import AREA, ObjectNames
 from holdfast.core.recovery.restore.records import Declarations, MountRef
-from holdfast.core.recovery.unsent import credentials, tables
-from holdfast.core.recovery.unsent.change import Change, Plan, plan_records
+from holdfast.core.recovery.unsent import credentials, decisions, tables
+from holdfast.core.recovery.unsent.change import Change, Plan, Planner, Turn, plan_records
 from holdfast.core.recovery.unsent.merging import MergedArea, keep_later_passwords
 from holdfast.core.recovery.unsent.objects import group_by_object
-from holdfast.core.recovery.unsent.removals import as_entity_deletion, as_removal
+from holdfast.core.recovery.unsent.removals import as_entity_deletion, plan_removal
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.recovery.unsent.transit_keys import TransitKeys
 from holdfast.core.removal import records as removals
+from holdfast.core.removal.repetition import list_removals
 from holdfast.core.removal_state import STATE_NAME
 from holdfast.core.request import Operation
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
 from holdfast.storage.transaction import Transaction
 
-Planner = Callable[[Transaction], Awaitable[Plan | None]]
-ObjectPlanner = Callable[[Transaction, Mapping[str, str] | None], Awaitable[Plan | None]]
+type ObjectPlanner = Callable[[Transaction, Mapping[str, str] | None], Awaitable[Plan | None]]
 
 _ID_CHARS = 12
 
@@ -63,15 +63,9 @@ class UnsentSecret:
 
 
 class Catalog:
-    """The unreplicated changes that this cluster retained when another was promoted. Create it with `load`.
+    """The unreplicated changes that this cluster retained when another was promoted. Create it with `load`."""
 
-    detailed: whether each declared object is a change of its own, instead of a part of its mount's.
-    """
-
-    def __init__(
-        self, retained: Retained, txn: Transaction, plugins: Declarations, context: MergeContext, *, detailed: bool
-    ) -> None:
-        self._is_detailed = detailed
+    def __init__(self, retained: Retained, txn: Transaction, plugins: Declarations, context: MergeContext) -> None:
         self._names = ObjectNames(plugins, (self._load_retained, txn.get), tables=(txn.get, self._load_retained))
         self._present_names = ObjectNames(plugins, (txn.get,))
         self._retained = retained
@@ -86,18 +80,16 @@ class Catalog:
         self._areas: dict[tuple[str, str, str], list[str]] = defaultdict(list)
 
     @classmethod
-    async def load(
-        cls, retained: Retained, txn: Transaction, plugins: Declarations, context: MergeContext, *, detailed: bool
-    ) -> Catalog:
+    async def load(cls, retained: Retained, txn: Transaction, plugins: Declarations, context: MergeContext) -> Catalog:
         """Group the unreplicated records that a failover left behind, and find their API paths.
 
         Paths come from the current mount and namespace tables, or else from the tables that were saved with the
         records.
         """
-        catalog = cls(retained, txn, plugins, context, detailed=detailed)
+        catalog = cls(retained, txn, plugins, context)
         await catalog._load_tables(txn)
         for path in retained.entries:
-            if (match := AREA.fullmatch(path)) is not None and not is_tombstone(path):
+            if (match := AREA.fullmatch(path)) is not None and not (is_tombstone(path) or _is_ending(match[4])):
                 catalog._areas[match[1], match[2] or "", match[3]].append(match[4] or "")
         return catalog
 
@@ -143,34 +135,35 @@ class Catalog:
         return count
 
     async def changes(self, txn: Transaction) -> list[Change]:
-        """All unreplicated changes. Namespaces and mounts come first, because the others depend on them.
-
-        Orphaned tokens come next, because the cleanup after a parent's revocation revokes its remaining children.
-        """
+        """Return all unreplicated changes, in the order in which they are applied."""
         found: list[Change] = []
         for (area, namespace, name), paths in self._areas.items():
             scope = self._scope(namespace)
-            if name.startswith("mount/"):
-                found += [change async for change in self._of_mount(area, scope, name, paths, txn)]
-            elif name in _CORE_STORES:
-                found += [change async for change in self._of_store(area, scope, name, paths, txn)]
-            elif name == "token":
-                found += await self._of_tokens(area, scope, paths, txn)
-                if self._is_detailed and (roles := [path for path in paths if path.startswith("role/")]):
-                    found += await self._of_core_objects(area, scope, name, roles, "auth/token/roles/")
-            elif area == notifications.PREFIX and self._is_detailed:
-                found += await self._of_core_objects(area, scope, name, paths, notifications.MOUNT)
-            elif name == "lease":
-                found += await self._of_leases(paths, txn)
-            elif area == STATE_PATH:
-                found.append(self._change(IMPORT_PATH, "system", self._plan_import_state))
-            elif name == removals.REMOVALS_NAME:
-                found += map(self._of_removal, self._of_core(area, scope, name, paths))
-            elif name not in (MOUNTS_NAME, TABLE_NAME, *_NOT_CHANGES):
-                found += self._of_core(area, scope, name, paths)
-        found.sort(key=lambda change: (not change.orphans, not change.is_deletion, change.path))
+            changes = await self._of_area(area, scope, name, paths, txn)
+            is_of_access = name in _ACCESS_AREAS or self._mount_path(scope, name).startswith(scope.path + AUTH_PREFIX)
+            found += [replace(change, restricts=scope.path) for change in changes] if is_of_access else changes
+        found.sort(key=lambda change: (change.turn, change.path))
         found = [*self._of_namespaces(), *self._of_mount_tables(), *found]
-        return [await self._add_details(change) async for change in paced(found)] if self._is_detailed else found
+        return [await self._add_details(change) async for change in paced(found)]
+
+    async def _of_area(self, area: str, scope: Scope, name: str, paths: list[str], txn: Transaction) -> list[Change]:
+        if name.startswith("mount/"):
+            return [change async for change in self._of_mount(area, scope, name, paths, txn)]
+        if name in _CORE_STORES:
+            return [change async for change in self._of_store(area, scope, name, paths, txn)]
+        if name in ("token", "access-keys"):
+            roles = [path for path in paths if path.startswith("role/")]
+            of_roles = await self._of_core_objects(area, scope, name, roles, "auth/token/roles/")
+            return [*await self._of_tokens(area, scope, paths, txn), *of_roles]
+        if area == notifications.PREFIX:
+            return await self._of_core_objects(area, scope, name, paths, notifications.MOUNT)
+        if name == "lease":
+            return await self._of_leases(paths, txn)
+        if area == STATE_PATH:
+            return [self._change(IMPORT_PATH, "system", self._plan_import_state)]
+        if name == removals.REMOVALS_NAME:
+            return list(self._of_removals(area, paths))
+        return [] if name in (MOUNTS_NAME, TABLE_NAME, *_NOT_CHANGES) else list(self._of_core(area, scope, name, paths))
 
     async def _add_details(self, change: Change) -> Change:
         retained = self._retained
@@ -202,36 +195,26 @@ class Catalog:
         mount_path = self._mount_path(scope, name)
         hooks = self._plugins.hooks(MountRef(prefix=area, kind=kind, type=self._mount_type(name), path=mount_path))
         rules = list(hooks.merge_rules)
-        tenant = Tenant(scope.path, mount_path.removeprefix(scope.path))
         unowned = [one for one in hooks.external_state.rotated if not any(one.path in rule.owned for rule in rules)]
-        return rules + [keep_later_passwords(one, uuid, tenant) for one in unowned]
+        return rules + list(map(keep_later_passwords, unowned))
 
     def _secret_rules(self, area: str, scope: Scope, name: str) -> list[MergeRule]:
         return [rule for rule in self._rules(area, scope, name) if rule.kind == "secret"]
 
     def _merged(self, area: str, scope: Scope, name: str, paths: list[str], rules: Sequence[MergeRule]) -> MergedArea:
         uuid = name.removeprefix("mount/")
-        is_new = self._is_new_namespace(scope)
-        is_removed = self._namespaces is not None and scope != ROOT and scope.path not in self._namespaces.by_path
+        is_new = scope != ROOT and self._retained.is_new(scope.shared(MOUNTS_NAME))
         if uuid in self._mounts:
             is_new = self._retained.never_replicated(datetime.fromisoformat(self._mounts[uuid][1].created))
-            table = self._retained_tables.get(scope.uuid)
-            is_removed |= table is not None and tables.find_mount(table, uuid) is None
-        return MergedArea(self._retained, area, paths, rules, self._context, is_new=is_new, is_removed=is_removed)
+        return MergedArea(self._retained, area, paths, rules, self._context, is_new=is_new)
 
     def _mount_at(self, scope: Scope, area: str) -> MergedArea:
         name = f"mount/{area.rpartition('/')[2]}"
         paths = self._areas.get((area, scope.uuid, name), [])
         return self._merged(area, scope, name, paths, self._rules(area, scope, name))
 
-    def _is_new_namespace(self, scope: Scope) -> bool:
-        return self._retained.is_new(scope.shared(MOUNTS_NAME)) and scope != ROOT
-
     def _change(self, path: str, kind: str, plan: Planner, **details: Any) -> Change:
         return Change(path, kind, self._retained, plan, **details)
-
-    def _records(self, area: str, paths: list[str]) -> Planner:
-        return partial(plan_records, self._retained, f"{area}/", [f"{area}/{path}" if path else area for path in paths])
 
     def _of_namespaces(self) -> Iterator[Change]:
         if self._namespaces is None:
@@ -257,7 +240,8 @@ class Catalog:
             path = scope.path.removesuffix("/")
             parent, separator, own_name = path.rpartition("/")
             lookup = Lookup(f"{parent}{separator}sys/namespaces/{own_name}")
-            yield self._change(f"sys/namespaces/{path}", "namespace", plan, identity=scope.uuid, lookup=lookup)
+            change = self._change(f"sys/namespaces/{path}", "namespace", plan, identity=scope.uuid, lookup=lookup)
+            yield replace(change, turn=Turn.TABLE, restricts=scope.path)
 
     def _of_mount_tables(self) -> Iterator[Change]:
         """Yield the mounts that this cluster changed, and those that its unsent records need."""
@@ -274,15 +258,17 @@ class Catalog:
                 api_path = f"sys/{path}" if path.startswith(AUTH_PREFIX) else f"sys/mounts/{path}"
                 plan = partial(tables.plan_mount, self._retained, scope, table, uuid)
                 api_path = scope.path + api_path.removesuffix("/")
-                yield self._change(api_path, "mount", plan, identity=uuid, lookup=Lookup(api_path))
+                change = self._change(api_path, "mount", plan, identity=uuid, lookup=Lookup(api_path))
+                restricts = scope.path if path.startswith(AUTH_PREFIX) else self._mount_path(scope, f"mount/{uuid}")
+                yield replace(change, turn=Turn.TABLE, restricts=restricts)
 
     async def _of_mount(
         self, area: str, scope: Scope, name: str, paths: list[str], txn: Transaction
     ) -> AsyncIterator[Change]:
         """Group a mount's unreplicated records into changes that can be re-applied independently.
 
-        Each object of a merge rule is one change. So is each object of the plugin's layout, in the detailed list. All
-        other records form a single change, because only the engine knows how they relate.
+        Each object of a merge rule or of the plugin's layout is one change. All other records form a single change,
+        because only the engine knows how they relate.
         """
         uuid = name.removeprefix("mount/")
         mount_path = self._mount_path(scope, name)
@@ -293,9 +279,8 @@ class Catalog:
         merged = self._merged(area, scope, name, paths, self._rules(area, scope, name))
         for change in await self._of_copies(area, merged, mount_path, "engine"):
             yield replace(change, plan=partial(self._plan_in_mount, scope, uuid, change.plan))
-        plan_object = partial(
-            merged.plan_object, provide_keys=TransitKeys(scope, partial(self._mount_at, scope)).provide
-        )
+        keys = TransitKeys(scope, partial(self._mount_at, scope))
+        plan_object = partial(merged.plan_object, find_obstacle=keys.find_obstacle)
         async for rule, changed in merged.split(txn):
             plan = partial(self._plan_object, scope, uuid, partial(plan_object, rule, changed))
             change = self._of_object(area, mount_path, rule, changed, plan)
@@ -309,16 +294,13 @@ class Catalog:
         """Group the records of a part of the core that has merge rules."""
         kind, api_path, rules = _CORE_STORES[name]
         base = scope.path + api_path
-        if self._is_detailed and ENTITIES in rules:
-            rules = [*(ENTITIES_WITHOUT_DEPARTURES if rule is ENTITIES else rule for rule in rules), DEPARTURES]
         merged = self._merged(area, scope, name, paths, rules)
         for change in await self._of_copies(area, merged, base, kind):
             yield replace(change, plan=partial(self._plan_in_namespace, scope, change.plan))
         async for rule, changed in merged.split(txn):
             plan = partial(self._plan_in_namespace, scope, partial(merged.plan_object, rule, changed))
             change = self._of_object(area, base, rule, changed, plan)
-            is_entity = rule in (ENTITIES, ENTITIES_WITHOUT_DEPARTURES)
-            yield as_entity_deletion(change, scope) if is_entity and change.is_deletion else change
+            yield as_entity_deletion(change, scope) if rule is ENTITIES and changed.is_deletion else change
 
     async def _of_core_objects(self, area: str, scope: Scope, name: str, paths: list[str], base: str) -> list[Change]:
         changes = await self._of_copies(area, self._merged(area, scope, name, paths, ()), scope.path + base, "system")
@@ -326,11 +308,9 @@ class Catalog:
 
     async def _of_copies(self, area: str, merged: MergedArea, base: str, kind: str) -> list[Change]:
         """Return the changes of the records that no rule merges. base, kind: those of the area's own row."""
-        if not self._is_detailed:
-            return [self._change(base, kind, merged.plan_other_records)]
         changes = []
         for group in await group_by_object(self._names, self._retained, area, merged.copied_paths):
-            change = self._change(base, kind, partial(merged.plan_group, group), identity=area, part_of=base)
+            change = self._change(base, kind, partial(merged.plan_group, group), identity=area)
             if (owner := group.owner) is not None:
                 change = replace(change, path=owner.path, kind=owner.kind, record=owner.record, lookup=owner.lookup)
             changes.append(change)
@@ -344,8 +324,7 @@ class Catalog:
             rule.kind,
             plan,
             is_choice=changed.is_choice,
-            is_deletion=changed.is_deletion,
-            part_of=changed.part_of and base + changed.part_of,
+            turn=Turn.SECRET if rule.kind == "secret" else Turn.DELETION if changed.is_deletion else Turn.OTHER,
             record=f"{area}/{main}",
             identity=f"{area}/{rule.owned[0]}/{changed.name}",
             lookup=Lookup(base + changed.path),
@@ -369,7 +348,7 @@ class Catalog:
         if obligation is None or await _present_mount(txn, scope, uuid) is not None:
             return None
         remedy = f"unless you can re-apply the mount, delete {obligation.description} yourself"
-        return Plan("delete", blocked=f"its mount and credentials are missing at the primary: {remedy}")
+        return Plan("delete", "nothing", blocked=f"its mount and credentials are missing at the primary: {remedy}")
 
     async def _plan_in_namespace(self, scope: Scope, planner: Planner, txn: Transaction) -> Plan | None:
         return _require(await planner(txn), "namespace", present=await txn.get(scope.shared(MOUNTS_NAME)) is not None)
@@ -404,16 +383,17 @@ class Catalog:
             lookup = Lookup(f"{scope.path}auth/token/lookup-accessor", Operation.UPDATE, {"accessor": entry.accessor})
             plan = partial(self._plan_in_namespace, scope, plan)
             change = self._change(api_path, "token", plan, record=path, name=entry.display_name, lookup=lookup)
-            had_parent = any(index.startswith(f"{area}/child/") for index in indexes[token_hash])
-            found.append(replace(change, orphans=entry.orphan and had_parent))
+            ending = endings.find_ending(self._retained.entries, area, f"id/{token_hash}")
+            may_orphan = ending in (None, endings.Ending.ORPHANING) and self._retained.is_deleted(path)
+            found.append(replace(change, turn=Turn.FIRST if may_orphan else Turn.OTHER))
         if self._retained.value(f"{area}/salt") is not None:  # a salt is deleted only together with its namespace
             plan_salt = partial(self._plan_in_namespace, scope, partial(self._plan_token_salt, area))
-            found.append(self._change(f"{scope.path}sys/token/", "system", plan_salt))
+            found.append(self._change(f"{scope.path}sys/{area.rpartition('/')[2]}/", "system", plan_salt))
         return found
 
     async def _plan_token_salt(self, area: str, txn: Transaction) -> Plan | None:
-        plan = await self._records(area, ["salt"])(txn)
-        if plan is not None and plan.conflict:
+        plan = await plan_records(self._retained, f"{area}/", [f"{area}/salt"], txn)
+        if plan is not None and await txn.get(f"{area}/salt") is not None:
             async for name in scan(txn, f"{area}/id"):
                 if f"{area}/id/{name}" not in self._retained.entries:
                     plan.blocked = "the primary has issued tokens with its own salt: the unsent ones cannot be used"
@@ -423,7 +403,12 @@ class Catalog:
     async def _of_leases(self, paths: list[str], txn: Transaction) -> list[Change]:
         jobs = credentials.pending_jobs(self._retained)
         changed = [path.removeprefix("entry/") for path in paths if path.startswith("entry/")]
-        plan = partial(credentials.plan_lease, self._retained, jobs, self._now)
+        removed = {
+            entity_id
+            async for removal in list_removals(txn, self._retained.synced)
+            for entity_id in (removal.entity_id, *removal.merged_ids)
+        }
+        plan = partial(credentials.plan_lease, self._retained, jobs, removed, self._now)
         return [
             self._change(
                 f"sys/leases/{lease_id}",
@@ -435,10 +420,21 @@ class Catalog:
             for lease_id in dict.fromkeys(changed + await credentials.find_covered(self._retained, jobs, txn))
         ]
 
-    def _of_removal(self, change: Change) -> Change:
-        namespace_id, _, entity_id = change.path.rpartition("/")[2].partition(".")
-        scope = next((scope for scope in self._scopes.values() if scope.id == namespace_id), None)
-        return change if scope is None else as_removal(change, scope, entity_id)
+    def _of_removals(self, area: str, keys: list[str]) -> Iterator[Change]:
+        scopes = {scope.id: scope for scope in self._scopes.values()}
+        for key in keys:
+            namespace_id, _, entity_id = key.partition(".")
+            if (scope := scopes.get(namespace_id)) is not None:
+                yield self._change(
+                    f"sys/person-removal/{key}",
+                    "identity",
+                    partial(self._plan_in_namespace, scope, partial(plan_removal, self._retained, scope, entity_id)),
+                    turn=Turn.FIRST,
+                    restricts=scope.path,
+                    record=f"{identity_prefix(scope)}/entity/{entity_id}",
+                    identity=area,
+                    lookup=Lookup(f"{scope.path}identity/entity/id/{entity_id}"),
+                )
 
     def _of_core(self, area: str, scope: Scope, name: str, paths: list[str]) -> Iterator[Change]:
         """Group unreplicated system records into changes that can be re-applied independently.
@@ -451,40 +447,39 @@ class Catalog:
         for path in paths:
             groups[api_path.format(path=path, first=path.partition("/")[0])].append(path)
         for group, members in groups.items():
-            records: Planner = self._merged(area, scope, name, members, ()).plan_other_records
-            if name in _OF_TOKENS:
-                records = partial(_OF_TOKENS[name], self._retained, scope, area, members)
+            stored = [f"{area}/{path}" if path else area for path in members]
+            records: Planner = partial(plan_records, self._retained, f"{area}/", stored)
+            if name in ("cubbyhole", "wrapping"):
+                records = partial(credentials.plan_token_data, self._retained, scope, area, members)
             plan = partial(self._plan_in_namespace, scope, records)
             lookup = Lookup(scope.path + group) if kind == "policy" else None
             yield self._change(scope.path + group, kind, plan, identity=area, lookup=lookup)
 
 
-_NOT_CHANGES = (APPLIED, notifications.OUTBOX_NAME, STATE_NAME, "versions")
-"""The markers, the queued notifications, each cluster's progress with removals, and the nodes' versions."""
+_NOT_CHANGES = (decisions.AREA_NAME, notifications.OUTBOX_NAME, STATE_NAME, "versions")
+"""The decisions, the queued notifications, each cluster's progress with removals, and the nodes' versions."""
 
 _CORE_STORES: Mapping[str, tuple[str, str, Sequence[MergeRule]]] = {
-    "identity": ("identity", "identity/", (ENTITIES, GROUPS, NAMED_KEYS, CLIENTS, MFA_KEYS, MFA_SETTINGS)),
+    "identity": ("identity", "identity/", (ENTITIES, DEPARTURES, GROUPS, NAMED_KEYS, CLIENTS, MFA_KEYS, MFA_SETTINGS)),
     "network": ("system", "sys/network-rules/", (NETWORK_RULES,)),
     "quotas": ("system", "sys/quotas/", (QUOTAS,)),
 }
 
-_OF_TOKENS = {
-    "cubbyhole": credentials.plan_token_data,
-    "wrapping": credentials.plan_token_data,
-    "identity-site": credentials.plan_site_aliases,
-}
-"""The local areas whose records are new if their token or alias is."""
+_ACCESS_AREAS = ("policy", "identity", "network", "token", "access-keys")
+"""With the auth methods, the parts of the core whose changes may deny a secret."""
 
 _CORE_AREAS: Mapping[str, tuple[str, str]] = {
     "policy": ("policy", "sys/policies/acl/{path}"),
-    removals.REMOVALS_NAME: ("identity", "sys/person-removal/{first}"),
     "password-policy": ("policy", "sys/policies/password/{path}"),
     "managed-keys": ("system", "sys/managed-keys/pkcs11/{path}"),
-    "access-keys": ("system", "auth/token/access-key/"),
     "namespace": ("system", "sys/namespaces/{first}"),
     "cubbyhole": ("system", "cubbyhole/{first}"),
     "wrapping": ("system", "sys/wrapping/{first}"),
 }
+
+
+def _is_ending(path: str | None) -> bool:
+    return path is not None and path.startswith(f"{endings.FOLDER}/")
 
 
 async def _present_mount(txn: Transaction, scope: Scope, uuid: str) -> Mount | None:
@@ -496,5 +491,5 @@ async def _present_mount(txn: Transaction, scope: Scope, uuid: str) -> Mount | N
 def _require(plan: Plan | None, container: str, *, present: bool) -> Plan | None:
     if plan is not None and not present:
         plan.blocked = f"its {container} is missing at the primary: re-apply that first"
-        plan.pages = None
+        plan.pages = ()
     return plan

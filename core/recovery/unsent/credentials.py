@@ -3,7 +3,7 @@
 They are written through the token and lease stores, which maintain the indexes.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence, Set
 from datetime import datetime
 
 from msgspec import UNSET
@@ -15,17 +15,19 @@ from holdfast.core.leases import store as leases
 from holdfast.core.leases.adoption import adopt_lease
 from holdfast.core.leases.revocation_jobs import Job
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.plugin.internal.endings import Ending, find_ending
 from holdfast.core.plugin.names import paced
-from holdfast.core.recovery.unsent.change import CHANGED_AT_PRIMARY, Plan, add_once, plan_records
+from holdfast.core.recovery.unsent.change import MAYBE_CHANGED_AT_PRIMARY, NO_KIND, Plan, plan_records
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import entries as token_entries
-from holdfast.core.tokens import revoked_prefixes, tidy
+from holdfast.core.tokens import global_store, revoked_prefixes, tidy
 from holdfast.core.tokens import store as tokens
 from holdfast.core.tokens.revoked_prefixes import RevokedPrefixes
 from holdfast.storage.transaction import Transaction
 
-_MAY_HAVE_ENDED = "it was issued during the failover, so it has missed the revocations at the primary"
+_ORPHANS_MAX = 500
+_MAY_HAVE_ENDED = "it has missed the revocations at the primary"
 
 
 def pending_revocations(retained: Retained, store: str) -> RevokedPrefixes:
@@ -68,33 +70,46 @@ async def plan_token(
     record, present_record = retained.value(path), await txn.get(path)
     ours = None if record is None else token_entries.decode(record)
     present = None if present_record is None else token_entries.decode(present_record)
-    if ours is not None and revoked.covers(ours):
-        ours = None
-    elif ours is not None and ours.generation:
+    known = ours or present
+    is_covered = known is not None and revoked.covers(known) and not retained.is_deleted(path)
+    if ours is None or is_covered:
+        ending = Ending.REVOCATION if is_covered else find_ending(retained.entries, store, f"id/{token_hash}")
+        if present is None or ending is Ending.EXPIRY:
+            return None
+        return await _plan_revocation(retained, store, tokens.AuthenticatedToken(token_hash, present), ending, txn)
+    if ours.generation:
         # With a generation that the primary has not reached, the token would survive the next revocation there.
         newest = await revoked_prefixes.load(txn.view(store)) if present is None else present
         ours = replace(ours, generation=min(ours.generation, newest.generation or 0) or UNSET)
     if ours == present:
         return None
-    renewed = present is not None and retained.since_promotion(present.renewed)
-    if ours is None:
-        assert present is not None
-        token = tokens.AuthenticatedToken(token_hash, present)
-        conflict = "it was renewed at the primary, and may only have expired here" if renewed else ""
-        return Plan("revoke", conflict, edit=lambda txn: tokens.revoke(txn.view(store), token))
-    writes = {index: retained.value(index) for index in indexes}
-    plan = Plan("write", writes=writes | {path: token_entries.encode(ours)})
-    if present is None:
-        if not any(index.startswith(f"{store}/accessor/") for index in indexes):
-            return None  # created before the fork, so the primary has revoked it
-        # Revoking a token that a cluster does not have leaves no trace, so no token is known to be wanted there.
-        plan.conflict = (
-            _MAY_HAVE_ENDED if retained.never_replicated(ours.created) else "the primary may have revoked it"
-        )
-        await add_once(plan, retained, path, txn)
-    elif renewed or ours.num_uses > present.num_uses or (present.orphan and not ours.orphan):
-        plan.conflict = CHANGED_AT_PRIMARY
-    return plan
+    writes = {index: retained.value(index) for index in indexes} | {path: token_entries.encode(ours)}
+    if present is not None:
+        return Plan("write", "takes its unsent expiration, uses and parent", MAYBE_CHANGED_AT_PRIMARY, writes=writes)
+    if not any(index.startswith(f"{store}/accessor/") for index in indexes):
+        return None  # created before the fork, so the primary has revoked it
+    return Plan("write", "makes it valid", _MAY_HAVE_ENDED, writes=writes)
+
+
+async def _plan_revocation(
+    retained: Retained, store: str, token: tokens.AuthenticatedToken, ending: Ending | None, txn: Transaction
+) -> Plan:
+    """ending: None if it is unknown. A child that the former primary made an orphan then shows an orphaning."""
+    conflict = "" if ending else NO_KIND
+    if global_store.is_global(token.entry.accessor):
+        return Plan("revoke", "revokes it", conflict, edit=lambda txn: global_store.revoke(txn.view(store), token))
+    children = await txn.view(store).list(f"child/{token.hash}", limit=_ORPHANS_MAX + 1)
+    records = (retained.value(f"{store}/id/{child}") for child in children if ending is None)
+    if ending is Ending.ORPHANING or any(record and token_entries.decode(record).orphan for record in records):
+        plan = Plan("revoke", "revokes it, and keeps its children", conflict)
+        plan.edit = lambda txn: tokens.revoke_orphaning(txn.view(store), token, children_max=_ORPHANS_MAX)
+        plan.shares_batch = False
+        if len(children) > _ORPHANS_MAX:
+            plan.blocked = f"it has over {_ORPHANS_MAX} children at the primary: revoke it there"
+        return plan
+    return Plan(
+        "revoke", "revokes it with its children", conflict, edit=lambda txn: tokens.revoke(txn.view(store), token)
+    )
 
 
 async def plan_token_data(
@@ -102,32 +117,11 @@ async def plan_token_data(
 ) -> Plan | None:
     """Plan to re-apply the cubbyhole or the wrapped response of one token. paths: relative to `area`."""
     token_path = f"{tokens.tokens_prefix(scope)}/id/{paths[0].partition('/')[0]}"
-    record = retained.value(token_path)
-    is_token_new = record is not None and retained.never_replicated(token_entries.decode(record).created)
-    plan = await _plan_addition(retained, area, paths, txn, lambda path: is_token_new or retained.is_new(path))
+    if retained.is_deleted(token_path):  # the data ends with its token
+        return None
+    plan = await plan_records(retained, f"{area}/", [f"{area}/{path}" for path in paths], txn)
     if plan is not None and plan.action == "write" and await txn.get(token_path) is None:
         plan.blocked = "its token is missing at the primary: re-apply that first, if it is listed"
-    return plan
-
-
-async def plan_site_aliases(
-    retained: Retained, scope: Scope, area: str, paths: Sequence[str], txn: Transaction
-) -> Plan | None:
-    """Plan to re-apply the records of which aliases match in this cluster (`core/identity/sites.py`)."""
-
-    def is_new(path: str) -> bool:
-        is_alias = path.startswith(f"{area}/alias/")
-        return not is_alias or retained.is_new(f"{scope.shared('identity')}/alias/{path.rpartition('/')[2]}")
-
-    return await _plan_addition(retained, area, paths, txn, is_new)
-
-
-async def _plan_addition(
-    retained: Retained, area: str, paths: Sequence[str], txn: Transaction, is_new: Callable[[str], bool]
-) -> Plan | None:
-    plan = await plan_records(retained, f"{area}/", [f"{area}/{path}" for path in paths], txn, is_new)
-    if plan is not None and plan.action == "write":
-        await add_once(plan, retained, f"{area}/{min(paths)}", txn)
     return plan
 
 
@@ -163,7 +157,7 @@ async def find_covered(retained: Retained, jobs: Sequence[Job], txn: Transaction
 
 
 async def plan_lease(
-    retained: Retained, jobs: Sequence[Job], now: datetime, lease_id: str, txn: Transaction
+    retained: Retained, jobs: Sequence[Job], removed: Set[str], now: datetime, lease_id: str, txn: Transaction
 ) -> Plan | None:
     """Plan how to re-apply an unreplicated change to a lease.
 
@@ -171,6 +165,7 @@ async def plan_lease(
     lease's records are removed.
 
     jobs: the result of `pending_jobs`.
+    removed: the entities of the people whom the primary has removed.
     """
     path = f"{leases.LEASES_PREFIX}/entry/{lease_id}"
     present = await leases.load(txn.view(leases.LEASES_PREFIX), lease_id)
@@ -186,7 +181,7 @@ async def plan_lease(
         ours = await adopt_lease(txn, ours)
         if ours is None:
             return None
-    if ours == present or (ours is not None and present is not None and present.state is not held):
+    if ours == present or (present is not None and present.state is not held):
         return None
 
     async def edit(txn: Transaction) -> None:
@@ -196,7 +191,15 @@ async def plan_lease(
         if ours is not None:
             leases.add(view, ours)
 
-    if ours is None or ours.state is not held:
-        return Plan("revoke", edit=edit)
-    renewed = present is not None and retained.since_promotion(present.renewed)
-    return Plan("write", CHANGED_AT_PRIMARY if renewed else "", edit=edit)
+    if ours is not None and ours.state is held:
+        if present is not None:
+            return Plan("write", "takes its unsent expiration", MAYBE_CHANGED_AT_PRIMARY, edit=edit)
+        if ours.entity_id in removed:  # their removal runs again, and finds it
+            return Plan("revoke", "revokes it, because the primary has removed its holder", "", edit=edit)
+        return Plan("write", "adds it, so that its credential is deleted when it expires", edit=edit)
+    known = ours or present
+    assert known is not None
+    ending = ours.ending if ours else find_ending(retained.entries, leases.LEASES_PREFIX, known.ref)
+    if ending is not Ending.EXPIRY:
+        return Plan("revoke", "revokes it", "" if ending else NO_KIND, edit=edit)
+    return None if present else Plan("revoke", "deletes its credential, which has expired", edit=edit)

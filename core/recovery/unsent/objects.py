@@ -27,7 +27,7 @@ async def group_by_object(names: ObjectNames, retained: Retained, area: str, pat
     others: list[str] = []
     async for path in paced(paths):
         owner = await names.find(f"{area}/{intents.get(path, path)}")
-        if owner is not None and owner.parent.startswith(area) and _is_deleted(retained, owner.parent):
+        if owner is not None and owner.parent.startswith(area) and retained.is_deleted(owner.parent):
             owner = await names.find(owner.parent)
         if owner is None:
             others.append(path)
@@ -42,7 +42,3 @@ async def group_by_object(names: ObjectNames, retained: Retained, area: str, pat
         shared.update(needed)
     others = [path for path in others if path not in shared]
     return [*groups.values(), *([RecordGroup(None, others)] if others else [])]
-
-
-def _is_deleted(retained: Retained, path: str) -> bool:
-    return path in retained.entries and retained.entries[path].ciphertext is None

@@ -53,6 +53,17 @@ class Retained:
         entry = self.entries.get(path)
         return None if entry is None else entry.value
 
+    def is_deleted(self, path: str) -> bool:
+        """Return whether this cluster deleted the record at a storage path."""
+        return path in self.entries and self.entries[path].ciphertext is None
+
+    @property
+    def synced(self) -> datetime | None:
+        """A time before all unsent changes, if one is known. What a filter excluded may have any age."""
+        fork = self.fork
+        is_known = 0 < fork.synced_ms < fork.at_ms and not fork.gaps
+        return datetime.fromtimestamp(fork.synced_ms / 1000, UTC) if is_known else None
+
     def position_of(self, path: str) -> tuple[int, str]:
         """Return a sort key for the order in which records were written."""
         entry = self.entries.get(path)

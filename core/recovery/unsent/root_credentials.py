@@ -1,27 +1,17 @@
 """Merges a mount's own password or cloud key, of which the external system accepts only one cluster's.
 
-No record shows which, and a rotated credential has no other copy. So a login or the operator chooses, and the
-choice can be undone.
+No record shows which, and a rotated credential has no other copy. So the operator chooses, and can undo that.
 """
 
-import asyncio
 import hashlib
 from collections.abc import AsyncIterator
-from functools import cached_property
 from typing import Any
 
-from holdfast.core.fairness.queue import Tenant
-from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.external_state import RotatedRecords, with_fields
+from holdfast.core.plugin.external_state import RotatedRecords
 from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded
-from holdfast.core.plugin.side_effects import Deadline, NothingDone
-from holdfast.proto.errors import Fatal, HoldfastError
-
-_LOGINS_S = 5.0
-"""The time for all logins of one mount, so that unreachable servers do not hold up the other changes."""
 
 _USE_UNSENT = "use-unsent"
 _USE_PRIMARY = "use-primary"
@@ -34,12 +24,8 @@ _CHOICE = (
 class RootCredentials:
     """The records that `unsent apply` copies only if that keeps the primary's credential."""
 
-    def __init__(self, declared: RotatedRecords[Any], mount_uuid: str, tenant: Tenant) -> None:
-        self._mount_uuid = mount_uuid
-        self._tenant = tenant
+    def __init__(self, declared: RotatedRecords[Any]) -> None:
         self._declared = declared
-        self._outcomes: dict[tuple[bytes, bytes], bool] = {}
-        """By both records, so that a repeated plan adds no failed login."""
         self.rule = MergeRule(
             kind="credential",
             owned=(declared.path,),
@@ -84,6 +70,7 @@ class RootCredentials:
         if stored is None:
             return
         differs = self._would_lose(stored, unsent)
+        merge.effects[Step.CONFIGURE] = "replaces the credential and its settings"
         if merge.name == _USE_PRIMARY and replaced is not None:
             if differs:
                 merge.propose(Step.MANUAL, "the credential has changed since the choice, so the newest one stays")
@@ -91,41 +78,8 @@ class RootCredentials:
                 merge.serving.put(path, replaced)
                 merge.serving.delete(replaced_path)
         elif differs and replaced is None and merge.name != _USE_PRIMARY:
-            is_forced = Step.CONFIGURE in merge.context.permitted
-            is_chosen = merge.name == _USE_UNSENT or (is_forced and await self._only_unsent_works(stored, unsent))
-            if not is_chosen:
+            if merge.name != _USE_UNSENT:
                 merge.propose(Step.MANUAL, _CHOICE)
             elif merge.propose(Step.CONFIGURE, "the primary's credential may be newer"):
                 merge.serving.put(replaced_path, stored)
                 merge.serving.put(path, unsent)
-
-    async def _only_unsent_works(self, stored: bytes, unsent: bytes) -> bool:
-        """Return whether logins show that the unsent password has replaced the primary's."""
-        declared = self._declared
-        serving = decoded(declared.record_type, stored)
-        other = decoded(declared.record_type, unsent)
-        if not declared.password(other) or declared.account(serving) != declared.account(other):
-            return False
-        if declared.login_fields:  # the primary may use another server by now
-            other = with_fields(serving, other, *declared.login_fields)
-        if (stored, unsent) not in self._outcomes:
-            self._outcomes[stored, unsent] = not await self._logs_in(serving) and await self._logs_in(other)
-        return self._outcomes[stored, unsent]
-
-    @cached_property
-    def _logins_end(self) -> float:
-        return asyncio.get_running_loop().time() + _LOGINS_S
-
-    async def _logs_in(self, record: Any) -> bool:
-        remaining_s = self._logins_end - asyncio.get_running_loop().time()
-        if self._declared.verify is None or remaining_s <= 0:
-            return False
-        try:
-            async with asyncio.timeout(remaining_s):
-                with calling_for(self._mount_uuid, self._tenant, remaining_s):
-                    await self._declared.verify(record, Deadline(remaining_s))
-        except Fatal:
-            raise
-        except HoldfastError, NothingDone, TimeoutError:
-            return False
-        return True

@@ -14,6 +14,7 @@ from holdfast.core.plugin.internal.node_actions import ReadAsCaller
 from holdfast.core.plugin.names import paced
 from holdfast.core.recovery.unsent.catalog import UnsentSecret
 from holdfast.core.recovery.unsent.change import Change, Plan
+from holdfast.core.recovery.unsent.decisions import Decision
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
@@ -29,41 +30,32 @@ from holdfast.storage.transaction import Transaction
 
 RECORDS_SHOWN_MAX = 100
 
+_CHANGED_AGAIN = "it was applied, and the primary has changed it since"
 _TIME_FIELDS = ("created", "issued", "updated", "renewed", "rotated")
 _OF_ONE_SIDE = (FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated, Unimplemented)
 
 
-def describe(change: Change, plan: Plan) -> dict[str, Any]:
+def describe(change: Change, plan: Plan, decision: Decision | None = None) -> dict[str, Any]:
     """Return the row of a change."""
-    row = {
+    synced = change.retained.synced
+    time = _find_time(change)
+    is_of_this_change = time is not None and (synced is None or time >= synced)
+    return {
         "path": change.path,
         "kind": change.kind,
         "action": plan.action,
-        "status": plan.status,
-        "reason": plan.blocked or plan.conflict,
+        "effect": plan.effect,
+        "status": "skipped" if decision else plan.status,
+        "reason": _CHANGED_AGAIN if decision is Decision.FORCED else plan.blocked or plan.conflict,
         "records": dict(islice(plan.records.items(), RECORDS_SHOWN_MAX)),
         "record_count": len(plan.records),
         "epoch": change.retained.epoch,
-    }
-    if not change.id:
-        return row
-    synced = _find_synced(change.retained)
-    time = _find_time(change)
-    is_of_this_change = time is not None and (synced is None or time >= synced)
-    return row | {
         "id": change.id,
         "name": change.name,
         "time": rfc3339(time) if time and is_of_this_change else None,
         "not_before": synced and rfc3339(synced),
         "not_after": rfc3339_of(change.retained.at_ms / 1000 or None),
     }
-
-
-def _find_synced(retained: Retained) -> datetime | None:
-    """Return a time before all unsent changes, if one is known. What a filter excluded may have any age."""
-    fork = retained.fork
-    is_known = 0 < fork.synced_ms < fork.at_ms and not fork.gaps
-    return datetime.fromtimestamp(fork.synced_ms / 1000, UTC) if is_known else None
 
 
 def _find_time(change: Change) -> datetime | None:

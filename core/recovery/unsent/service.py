@@ -6,20 +6,28 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from itertools import batched
 from typing import Any
+
+from msgspec import structs
 
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used, mount_table
 from holdfast.core.plugin.internal.merging import MergeContext, Step
 from holdfast.core.plugin.internal.node_actions import ReadAsCaller
-from holdfast.core.recovery.markers import prune_some
+from holdfast.core.plugin.names import paced
+from holdfast.core.recovery.merge import planning
 from holdfast.core.recovery.restore.records import Declarations
+from holdfast.core.recovery.unsent import decisions
 from holdfast.core.recovery.unsent.catalog import Catalog
-from holdfast.core.recovery.unsent.change import Change, Plan
+from holdfast.core.recovery.unsent.change import Change, Plan, Turn
+from holdfast.core.recovery.unsent.decisions import Decision
+from holdfast.core.recovery.unsent.judge import Judge
 from holdfast.core.recovery.unsent.retained import open_retained
 from holdfast.core.recovery.unsent.rows import describe, read_encrypted, read_sides
-from holdfast.core.scheduling.throttle import throttle
+from holdfast.core.removal.records import load_removal, save_removal
+from holdfast.core.removal.repetition import list_removals
 from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError, InvalidArgument, NotFound
 from holdfast.storage.batch import Batch
 from holdfast.storage.keyring import Keyring
@@ -37,7 +45,7 @@ ATTEMPTS = 5
 
 _PRUNE_TIMEOUT_S = 5.0
 
-_NO_SUCH_CHANGE = "no unsent change matches this ID: see `holdfast operator replication unsent list`"
+_SEE_LIST = "see `holdfast operator replication unsent list`"
 
 _RECORD_OVERHEAD_BYTES = 4096
 """An upper bound on a record's key and envelope."""
@@ -57,12 +65,14 @@ class ApplyResult:
 
     skipped: the first LISTED_MAX of the `skipped_count` changes that are blocked or have a conflict.
     more: whether the request stopped at APPLIED_MAX.
+    remaining: the number of rows that are neither applied nor decided, including unselected ones. 0 if `more` is set.
     """
 
     applied: list[dict[str, Any]] = field(default_factory=list)
     skipped: list[dict[str, Any]] = field(default_factory=list)
     skipped_count: int = 0
     more: bool = False
+    remaining: int = 0
 
 
 class UnsentChanges:
@@ -107,34 +117,34 @@ class UnsentChanges:
             return {"secrets": secrets, "other_records": sum(catalog.count_other_records() for catalog in catalogs)}
 
     async def list_changes(
-        self, path: str = "", *, after: str = "", limit: int = LISTED_MAX, detailed: bool = False, change_id: str = ""
+        self, path: str = "", *, after: str = "", limit: int = LISTED_MAX, ids: Collection[str] = ()
     ) -> Page:
         """Return one page of the changes at or below a path that the present state does not include, sorted by path.
 
         after: `next` of the previous page. A page exceeds `limit` only to include all changes of its last path.
-        detailed: whether each user, role or similar object is a change of its own, with an ID.
-        change_id: select only this change of the detailed list. Raises NotFound.
+        ids: select only these changes. Raises NotFound.
         """
         page = Page()
-        async with self._catalogs(detailed=detailed or bool(change_id)) as catalogs:
-            selected = [one for one in await self._select(catalogs, path, change_id) if not after or one.path > after]
-            for turn, change in enumerate(sorted(selected, key=lambda change: change.path), 1):
-                await throttle(turn)
-                if (plan := await change.plan(self._begin())) is None:
+        async with self._open_changes() as changes:
+            judge = Judge(changes, self._begin)
+            selected = [one for one in _select(changes, path, ids) if not after or one.path > after]
+            async for change in paced(sorted(selected, key=lambda change: change.path)):
+                if (row := await judge.find_row(change)) is None:
                     continue
                 if len(page.changes) >= limit and change.path != page.changes[-1]["path"]:
                     page.next = page.changes[-1]["path"]
                     break
-                page.changes.append(describe(change, plan))
+                page.changes.append(row)
         return page
 
     async def read_change(self, path: str, change_id: str, read: ReadAsCaller) -> dict[str, Any]:
-        """Return a row of the detailed list, with its object on both sides. Raises NotFound."""
-        async with self._catalogs(detailed=True) as catalogs:
-            for change in await self._select(catalogs, "", change_id):
-                if change.path.strip("/") == path.strip("/") and (plan := await change.plan(self._begin())) is not None:
-                    return describe(change, plan) | await read_sides(change, self._begin, read)
-        raise NotFound(_NO_SUCH_CHANGE)
+        """Return a row, with its object on both sides. Raises NotFound."""
+        async with self._open_changes() as changes:
+            for change in _select(changes, "", [change_id]):
+                row = await Judge(changes, self._begin).find_row(change)
+                if change.path.strip("/") == path.strip("/") and row is not None:
+                    return row | await read_sides(change, self._begin, read)
+        raise NotFound(f"the primary has this change, or it has another path: {_SEE_LIST}")
 
     async def read_secret(self, path: str, read: ReadAsCaller | None = None) -> dict[str, Any]:
         """Return the newest version of a KV secret that never reached the promoted cluster. Raises NotFound.
@@ -151,7 +161,7 @@ class UnsentChanges:
                             if read is None:
                                 raise
                         return await read_encrypted(secret, catalog.retained, self._begin, read)
-        raise NotFound("there is no unsent secret at this path: see `holdfast operator replication unsent list`")
+        raise NotFound(f"there is no unsent secret at this path: {_SEE_LIST}")
 
     def for_preview(self) -> UnsentChanges:
         """Return a copy whose `apply` commits only to memory, and does not stop at APPLIED_MAX."""
@@ -168,86 +178,117 @@ class UnsentChanges:
         return preview
 
     async def apply(
-        self, path: str = "", *, force: bool = False, recover_as: str = "", detailed: bool = False, change_id: str = ""
+        self,
+        path: str = "",
+        *,
+        force: bool = False,
+        recover_as: str = "",
+        ids: Collection[str] = (),
+        skip: Collection[str] = (),
     ) -> ApplyResult:
-        """Re-apply the unreplicated changes at or below a path. Idempotent.
+        """Re-apply the pending changes at or below a path, or with these IDs. Idempotent.
 
-        force: also re-apply those that may undo a change at the new primary.
+        force: also re-apply the selected conflicts.
         recover_as: the new name of the colliding key at the path.
-        detailed, change_id: as for `list_changes`.
+        skip: the IDs of the changes to leave out, now and in later calls.
         """
         result = ApplyResult()
-        forced = (Step.RETIRE, Step.CONFIGURE) if force else ()
-        async with self._catalogs(forced, recover_as, detailed=detailed or bool(change_id)) as catalogs:
-            changes = await self._select(catalogs, path, change_id)
-            if recover_as and not change_id and {change.path for change in changes} != {path.strip("/")}:
+        forced = (Step.ADOPT, Step.RETIRE, Step.CONFIGURE) if force else ()
+        async with self._open_changes(forced, recover_as) as changes:
+            selected = _select(changes, path, ids)
+            if recover_as and {change.path for change in selected} != {selected[0].path if ids else path.strip("/")}:
                 raise InvalidArgument("recover_as names one key: set `path` to its path in the list", field="path")
-            position = 0
-            while position < len(changes) and (self._is_preview or len(result.applied) < APPLIED_MAX):
-                for _ in range(ATTEMPTS):
-                    if done := await self._apply_batch(changes[position : position + BATCH_CHANGES], result, force):
-                        position += done
-                        break
-                else:
-                    raise Conflict("the data keeps changing at the primary: list the changes, then apply them again")
-            result.more = position < len(changes)
+            if skip:
+                await self._decide(_select(changes, "", skip), Decision.SKIPPED)
+            if not (force and ids):
+                selected = [
+                    one async for one in paced(selected) if not await decisions.load_decision(self._begin(), one)
+                ]
+            judge = None if force else Judge(changes, self._begin)
+            await self._apply_all([one for one in selected if one.turn is not Turn.SECRET], judge, result)
+            await self._apply_all([one for one in selected if one.turn is Turn.SECRET], judge, result)
+            applied = {row["id"] for row in result.applied} if force else ()
+            done = [one for one in selected if one.id in applied and not one.is_choice]
+            await self._decide([one async for one in paced(done) if not await one.plan(self._begin())], Decision.FORCED)
+            await self._repeat_removals(changes)
+            if not result.more:
+                result.remaining = await Judge(changes, self._begin).count_remaining()
         return result
 
-    async def prune_markers(self) -> None:
-        """Delete the markers of what was applied, before the changes are discarded. Gives up on an absent primary."""
+    async def prune_decisions(self) -> None:
+        """Delete the operator's decisions, before the changes are discarded. Gives up on an absent primary."""
         with suppress(HoldfastError, TimeoutError):
             async with asyncio.timeout(_PRUNE_TIMEOUT_S), open_retained(self._parts(), self._open_keyring) as forks:
-                # Only a former primary knows of creations. A secondary must leave the markers for that cluster.
-                for epoch in sorted({retained.epoch for retained in forks if retained.created}):
-                    while await prune_some(txn := self._begin(), epoch):
+                for retained in forks:
+                    while await decisions.prune_some(txn := self._begin(), retained):
                         await self._commit(txn.batch())
 
-    async def _apply_batch(self, changes: Sequence[Change], result: ApplyResult, force: bool) -> int:  # noqa: FBT001
+    async def _decide(self, changes: Sequence[Change], decision: Decision) -> None:
+        for some in batched(changes, decisions.PER_BATCH, strict=False):
+            txn = self._begin()
+            for change in some:
+                decisions.save_decision(txn, change, decision)
+            await self._commit(txn.batch())
+
+    async def _repeat_removals(self, changes: Sequence[Change]) -> None:
+        """Run the removals again that this cluster may have missed, even if an interrupted call applied the changes."""
+        times = [change.retained.synced for change in changes]
+        if not times or self._is_preview:
+            return
+        async for removal in list_removals(self._begin(), None if None in times else min(filter(None, times))):
+            if await load_removal(txn := self._begin(), removal.key) == removal:  # otherwise it runs again anyway
+                save_removal(txn, structs.replace(removal, run=self._random_bytes(8).hex()))
+                await self._commit(txn.batch())
+
+    async def _apply_all(self, changes: Sequence[Change], judge: Judge | None, result: ApplyResult) -> None:
+        """judge: None if the changes are forced."""
+        position = 0
+        while position < len(changes) and (self._is_preview or len(result.applied) < APPLIED_MAX):
+            for _ in range(ATTEMPTS):
+                if done := await self._apply_batch(changes[position : position + BATCH_CHANGES], judge, result):
+                    position += done
+                    break
+            else:
+                raise Conflict("the data keeps changing at the primary: list the changes, then apply them again")
+        result.more |= position < len(changes)
+
+    async def _apply_batch(self, changes: Sequence[Change], judge: Judge | None, result: ApplyResult) -> int:
         """Re-apply as many changes as fit in a batch. Returns how many were handled; 0 if a precondition failed."""
         txn = self._begin()
         applied: list[dict[str, Any]] = []
         skipped: list[dict[str, Any]] = []
         handled = 0
+        is_alone = False
         for path, mount in (await mount_table(txn, ROOT)).mounts.items():
             if mount.unused:  # re-applied secrets bypass the write path, which would clear the flag
                 await mark_used(txn, ROOT, path)
                 if not await self._commit(txn.batch()):
                     return 0
                 txn = self._begin()
-        for change in changes:
-            await throttle(handled + 1)
-            plan = await change.plan(txn)
-            if plan is not None and plan.pages:
-                if txn.writes and (not plan.shares_batch or txn.written_bytes + plan.pages[0].size > BATCH_BYTES):
-                    break
-                description = describe(change, replace(plan, conflict="", blocked=""))
-                if plan.shares_batch:
-                    if not await plan.pages[0].write(txn):
-                        return 0
-                    applied.append(description)
-                else:
-                    if not await self._commit_merge(plan, txn):
-                        return 0
-                    txn = self._begin()
-                    result.applied.append(description)
-                if plan.blocked or plan.conflict:
-                    skipped.append(describe(change, plan))
-            elif plan is not None and (plan.blocked or (plan.conflict and not force)):
+        async for change in paced(changes):
+            plan = await (change.plan(txn) if judge is None else judge.plan(change, txn))
+            if plan is not None and not plan.pages and (plan.blocked or (plan.conflict and judge is not None)):
                 skipped.append(describe(change, plan))
             elif plan is not None:
-                pages = _paginate(plan)
-                if handled and (len(pages) > 1 or txn.written_bytes + _size(pages[0]) > BATCH_BYTES):
+                pages = plan.pages or await _paginate(plan, txn)
+                is_alone = len(pages) > 1 or not plan.shares_batch
+                if txn.writes and (is_alone or txn.written_bytes + pages[0].size > BATCH_BYTES):
                     break
-                if len(pages) > 1:
-                    if not await self._commit_pages(pages, txn):
+                for number, page in enumerate(pages):
+                    if number:
+                        if txn.writes and not await self._commit(txn.batch()):
+                            return 0
+                        txn = self._begin()
+                    if not await page.write(txn):
                         return 0
-                    result.applied.append(describe(change, plan))
-                    return 1
-                _write(txn, pages[0])
                 if plan.edit is not None:
                     await plan.edit(txn)
-                applied.append(describe(change, plan))
+                applied.append(describe(change, replace(plan, conflict="", blocked="")))
+                if plan.pages and (plan.blocked or plan.conflict):
+                    skipped.append(describe(change, plan))
             handled += 1
+            if is_alone:
+                break
         if txn.writes and not await self._commit(txn.batch()):
             return 0
         result.applied += applied
@@ -255,42 +296,13 @@ class UnsentChanges:
         result.skipped_count += len(skipped)
         return handled
 
-    async def _commit_merge(self, plan: Plan, txn: Transaction) -> bool:
-        """Commit the pages of a merge, the first in the transaction that planned it. Return False if it is outdated."""
-        for page in plan.pages or ():
-            if not await page.write(txn) or (txn.writes and not await self._commit(txn.batch())):
-                return False
-            txn = self._begin()
-        return True
-
-    async def _commit_pages(self, pages: Sequence[dict[str, bytes | None]], planned: Transaction) -> bool:
-        """Commit a change that is too large for one batch, unless its records have changed since it was planned."""
-        written: dict[str, bytes | None] = {}
-        for page in pages:
-            txn = self._begin()
-            for path in page:
-                if await txn.get(path) != (written[path] if path in written else await planned.get(path)):
-                    return False
-            _write(txn, page)
-            written = page
-            if not await self._commit(txn.batch()):
-                return False
-        return True
-
-    async def _select(self, catalogs: Sequence[Catalog], path: str, change_id: str) -> list[Change]:
-        prefix = f"{path.strip('/')}/".lstrip("/")
-        changes = [change for catalog in catalogs for change in await catalog.changes(self._begin())]
-        if not change_id:
-            return [change for change in changes if change.is_selected(prefix)]
-        selected = [change for change in changes if change.id == change_id]
-        if len(selected) != 1:
-            raise NotFound(_NO_SUCH_CHANGE)
-        return selected
+    @asynccontextmanager
+    async def _open_changes(self, forced: Collection[Step] = (), new_name: str = "") -> AsyncIterator[list[Change]]:
+        async with self._catalogs(forced, new_name) as catalogs:
+            yield [change for catalog in catalogs for change in await catalog.changes(self._begin())]
 
     @asynccontextmanager
-    async def _catalogs(
-        self, forced: Collection[Step] = (), new_name: str = "", *, detailed: bool = False
-    ) -> AsyncIterator[list[Catalog]]:
+    async def _catalogs(self, forced: Collection[Step] = (), new_name: str = "") -> AsyncIterator[list[Catalog]]:
         async with open_retained(self._parts(), self._open_keyring) as forks:
             catalogs = []
             for retained in forks:
@@ -301,37 +313,31 @@ class UnsentChanges:
                     forked=datetime.fromtimestamp(retained.fork.at_ms / 1000, UTC),
                     after_restore=False,
                     replicated_revision=retained.fork.after,
-                    permitted={Step.ADOPT, *forced, *([Step.RECOVER] if new_name else [])},
+                    permitted={*forced, *([Step.RECOVER] if new_name else [])},
                     new_name=new_name,
                 )
-                catalogs.append(await Catalog.load(retained, self._begin(), self._plugins, context, detailed=detailed))
+                catalogs.append(await Catalog.load(retained, self._begin(), self._plugins, context))
             yield catalogs
 
 
-def _paginate(plan: Plan) -> list[dict[str, bytes | None]]:
-    """A plan's writes in pages that each fit in a batch; at least one page."""
-    pages: list[dict[str, bytes | None]] = [{}]
-    size = 0
+def _select(changes: Sequence[Change], path: str, ids: Collection[str]) -> list[Change]:
+    if not ids:
+        prefix = f"{path.strip('/')}/".lstrip("/")
+        return [change for change in changes if change.is_selected(prefix)]
+    wanted = set(ids)
+    if unknown := wanted - {change.id for change in changes}:
+        raise NotFound(f"no unsent change has the ID {min(unknown)}: {_SEE_LIST}")
+    return [change for change in changes if change.id in wanted]
+
+
+async def _paginate(plan: Plan, txn: Transaction) -> list[planning.Page]:
+    """Return a plan's `writes` in pages that each fit in a batch; at least one page."""
+    pages = [planning.Page({})]
     for path, value in plan.writes.items():
-        length = _size({path: value})
-        if size and size + length > BATCH_BYTES:
-            pages.append({})
-            size = 0
-        pages[-1][path] = value
-        size += length
-    if plan.marker is not None:
-        for page in pages:
-            page.update(plan.marker.encode(page, is_last=page is pages[-1]))
+        size = _RECORD_OVERHEAD_BYTES + len(value or b"")
+        if pages[-1].size and pages[-1].size + size > BATCH_BYTES:
+            pages.append(planning.Page({}))
+        pages[-1].expected[path] = await txn.get(path)
+        pages[-1].writes[path] = value
+        pages[-1].size += size
     return pages
-
-
-def _size(page: dict[str, bytes | None]) -> int:
-    return sum(_RECORD_OVERHEAD_BYTES + len(value or b"") for value in page.values())
-
-
-def _write(txn: Transaction, page: dict[str, bytes | None]) -> None:
-    for path, value in page.items():
-        if value is None:
-            txn.delete(path)
-        else:
-            txn.put(path, value)

@@ -13,11 +13,12 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable, encode_next_table
 from holdfast.core.namespaces.table import TABLE_PATH, Namespace, Namespaces, build_next_namespaces, stored_namespaces
 from holdfast.core.recent_changes import TableWrite, find_changed
-from holdfast.core.recovery.unsent.change import MAYBE_CHANGED_AT_PRIMARY, MAYBE_REMOVED_AT_PRIMARY, Plan, add_once
+from holdfast.core.recovery.unsent.change import MAYBE_CHANGED_AT_PRIMARY, MAYBE_REMOVED_AT_PRIMARY, Plan
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
 
 _PATH_TAKEN = "the primary uses this path for something else: move that first"
+_DELETES_DATA = "deletes it with all its data, including what the primary has written since"
 _BEING_REMOVED = "the primary is still removing its data: retry later"
 
 
@@ -49,7 +50,7 @@ async def plan_mount(retained: Retained, scope: Scope, table: MountTable, uuid: 
     """
     record = await txn.get(scope.shared(MOUNTS_NAME))
     if record is None:
-        return Plan("write", blocked="its namespace is missing at the primary: re-apply that first")
+        return Plan("write", "adds it", blocked="its namespace is missing at the primary: re-apply that first")
     present_table = MountTable.decode(record)
     ours, present = find_mount(table, uuid), find_mount(present_table, uuid)
     if ours == present:
@@ -60,19 +61,17 @@ async def plan_mount(retained: Retained, scope: Scope, table: MountTable, uuid: 
         assert present is not None
         if retained.since_promotion(datetime.fromisoformat(present[1].created)):
             return None
-        plan = Plan("delete", "disabling it deletes all its data, including what the primary has written since")
+        plan = Plan("delete", _DELETES_DATA)
         if await is_mount_protected(txn, scope, present[1]):
             plan.blocked = PROTECTED
         dropping = (*dropping, present[1].records(scope))
     else:
         path, mount = ours
-        plan = Plan("write")
+        plan = Plan("write", "adds it", MAYBE_REMOVED_AT_PRIMARY)
         if present is not None:
-            plan.conflict = MAYBE_CHANGED_AT_PRIMARY
+            plan = Plan("write", "tunes it" if present[0] == path else "moves it", MAYBE_CHANGED_AT_PRIMARY)
             if present[1].options.get("version", "2") == "2" and mount.options.get("version") == "1":
                 plan.blocked = "the primary has enabled versioning, which cannot be undone"
-        elif not retained.never_replicated(datetime.fromisoformat(mount.created)):
-            plan.conflict = MAYBE_REMOVED_AT_PRIMARY
         namespace = f"{scope.path}{path.partition('/')[0]}/"
         overlaps = any(path.startswith(other) or other.startswith(path) for other in mounts)
         if overlaps or namespace in (await stored_namespaces(txn)).by_path:
@@ -80,9 +79,7 @@ async def plan_mount(retained: Retained, scope: Scope, table: MountTable, uuid: 
         if mount.records(scope) in dropping:
             plan.blocked = _BEING_REMOVED
         mounts[path] = mount
-    plan.put(scope.shared(MOUNTS_NAME), await encode_next_table(txn, scope, mounts, dropping))
-    if present is None:
-        await add_once(plan, retained, f"{scope.shared(MOUNTS_NAME)}/{uuid}", txn)
+    plan.writes[scope.shared(MOUNTS_NAME)] = await encode_next_table(txn, scope, mounts, dropping)
     return plan
 
 
@@ -97,37 +94,37 @@ async def plan_namespace(retained: Retained, scope: Scope, ours: Namespace | Non
     if ours is None:
         if not exists:
             return None
-        plan = Plan("delete", "deleting it deletes all its data, including what the primary has written since")
+        plan = Plan("delete", _DELETES_DATA)
         others = {path: namespace for path, namespace in table.by_path.items() if path != scope.path}
         if any(path.startswith(scope.path) for path in others):
             plan.blocked = "it contains namespaces at the primary: delete them first"
         elif await is_namespace_protected(txn, scope):
             plan.blocked = PROTECTED
-        plan.put(TABLE_PATH, (await build_next_namespaces(txn, others, (*table.dropping, *scope.everything))).encode())
+        plan.writes[TABLE_PATH] = (
+            await build_next_namespaces(txn, others, (*table.dropping, *scope.everything))
+        ).encode()
         return plan
     mounts = retained.value(scope.shared(MOUNTS_NAME))
     if mounts is not None and await txn.get(scope.shared(MOUNTS_NAME)) is None:
-        plan = Plan("write", writes={scope.shared(MOUNTS_NAME): mounts})
+        plan = Plan("write", "adds it", MAYBE_REMOVED_AT_PRIMARY, writes={scope.shared(MOUNTS_NAME): mounts})
     elif exists and present is not None and present.lock != ours.lock:
-        plan = Plan("write", "it is locked in only one of the two clusters, or with another key")
-        plan.put(TABLE_PATH, (await build_next_namespaces(txn, {**table.by_path, scope.path: ours})).encode())
+        plan = Plan(
+            "write",
+            "locks it" if ours.lock else "unlocks it",
+            "it is locked in only one of the two clusters, or with another key",
+        )
+        plan.writes[TABLE_PATH] = (await build_next_namespaces(txn, {**table.by_path, scope.path: ours})).encode()
     else:
         return None
     if not exists:
-        await _plan_creation(plan, retained, scope, ours, table, txn)
-        await add_once(plan, retained, f"{TABLE_PATH}/{scope.uuid}", txn)
+        await _plan_creation(plan, scope, ours, table, txn)
     return plan
 
 
-async def _plan_creation(
-    plan: Plan, retained: Retained, scope: Scope, ours: Namespace, table: Namespaces, txn: Transaction
-) -> None:
+async def _plan_creation(plan: Plan, scope: Scope, ours: Namespace, table: Namespaces, txn: Transaction) -> None:
     above, _, name = scope.path.removesuffix("/").rpartition("/")
     parent = table.scope(f"{above}/" if above else "")
     parent_mounts = None if parent is None else await txn.get(parent.shared(MOUNTS_NAME))
-    mounts = MountTable.decode(retained.value(scope.shared(MOUNTS_NAME))).mounts.values()
-    if not mounts or not all(retained.never_replicated(datetime.fromisoformat(mount.created)) for mount in mounts):
-        plan.conflict = MAYBE_REMOVED_AT_PRIMARY
     if parent_mounts is None:
         plan.blocked = "its parent is missing at the primary: re-apply that first"
     elif scope.path in table.by_path or any(
@@ -136,4 +133,4 @@ async def _plan_creation(
         plan.blocked = _PATH_TAKEN
     elif scope.everything[0] in table.dropping:
         plan.blocked = _BEING_REMOVED
-    plan.put(TABLE_PATH, (await build_next_namespaces(txn, {**table.by_path, scope.path: ours})).encode())
+    plan.writes[TABLE_PATH] = (await build_next_namespaces(txn, {**table.by_path, scope.path: ours})).encode()

@@ -15,7 +15,7 @@ from holdfast.engines.kv.timeline import is_recorded, last_made_current
 from holdfast.engines.kv.unversioned import decode_unversioned
 from holdfast.engines.kv.versions import Version, id_of
 
-_NOT_SETTINGS = (
+NOT_SETTINGS = (
     *("id", "created", "updated", "changed", "arrived", "attribution", "had_tags"),
     *("newest", "oldest", "versions", "stages", "moves", "moves_since"),
     *("rotates", "promised", "guarded", "key", "key_id"),
@@ -186,7 +186,7 @@ class Combination:
     def _merge_settings(self) -> None:
         other = self._other
         secret = self._outcome.secret
-        secret = replace(other, **{name: getattr(secret, name) for name in _NOT_SETTINGS})
+        secret = replace(other, **{name: getattr(secret, name) for name in NOT_SETTINGS})
         # An empty key may only mean that the serving history has set one since.
         self._outcome.secret = replace(secret, key=other.key, key_id=other.key_id) if other.key else secret
         removed_key = any(

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from datetime import datetime
 
-from holdfast.core.plugin.internal.merging import MAY_BE_REMOVED, Merge, Origin
+from holdfast.core.plugin.internal.merging import MAY_BE_REMOVED, Merge
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.kv import records
 from holdfast.engines.kv.restore.erasures import may_be_erased
@@ -79,19 +79,7 @@ class SecretHistories:
         if serving.id:  # after several promotions, it may have versions from a third cluster that predate this fork
             return "" if all(map(self._is_common, serving.stored_versions())) else reason
         # An unversioned secret keeps its time when it is moved, and a write replaces its only value.
-        if other is None:
-            return _MAYBE_CHANGED if merge.is_new(META + merge.name) or await self._may_be_erased() else ""
-        return "" if other.id and other.created == serving.created else _MAYBE_CHANGED
-
-    async def find_origin(self) -> Origin:
-        """Return the origin of the other history's secret. An unversioned one has no creation time."""
-        other = self.other
-        assert other is not None
-        return Origin(
-            META + self.merge.name,
-            (other.arrived or other.created) if other.id else None,
-            is_never_removed=not await self._may_be_erased(),
-        )
+        return "" if other is None or (other.id and other.created == serving.created) else _MAYBE_CHANGED
 
     async def _may_be_erased(self) -> bool:
         """Return whether the serving history may have removed a secret at this path since the fork."""

@@ -20,6 +20,7 @@ from holdfast.engines.kv import records
 from holdfast.engines.kv.contents import Content, Form
 from holdfast.engines.kv.deadlines import DEADLINES
 from holdfast.engines.kv.merging.combination import Combination, Outcome, take_other
+from holdfast.engines.kv.merging.effects import classify
 from holdfast.engines.kv.merging.histories import META, SecretHistories
 from holdfast.engines.kv.resource_policy import load_policy
 from holdfast.engines.kv.restore.erasures import bucket_path, copy_erasure
@@ -97,7 +98,7 @@ async def _merge(merge: Merge) -> None:
         assert serving is not None
         if settings.purge_protection and not serving.gone(merge.context.now):
             raise records.purge_protected()
-        if await _propose(histories, conflict):
+        if _propose(merge, Step.RETIRE, "permanently deletes it with all its versions", conflict):
             await _remove(histories)
     elif other.id and merge.context.mount_options.get("version") == "1":
         raise FailedPrecondition(
@@ -105,18 +106,17 @@ async def _merge(merge: Merge) -> None:
         )
     elif other.id or (serving is not None and serving.id):
         await _merge_versioned(histories, conflict, settings)
-    elif await _propose(histories, conflict):
+    elif _propose(merge, Step.CONFIGURE if serving else Step.ADOPT, "replaces it" if serving else "adds it", conflict):
         merge.serving.put(META + merge.name, histories.other_record or b"")
         await copy_erasure(merge.changed.get, merge.serving, merge.name)
 
 
-async def _propose(histories: SecretHistories, conflict: str) -> bool:
-    merge = histories.merge
-    if conflict:
-        return merge.propose(Step.CONFIGURE, conflict)
-    if histories.serving is None:
-        return merge.propose_addition(await histories.find_origin())
-    return merge.propose(Step.ADOPT, "it was changed")
+def _propose(merge: Merge, step: Step, effect: str, conflict: str) -> bool:
+    """Propose a step. With a conflict, even an addition needs `-force`."""
+    if conflict and step is Step.ADOPT:
+        step = Step.CONFIGURE
+    merge.effects[step] = effect
+    return merge.propose(step, conflict)
 
 
 async def _merge_versioned(histories: SecretHistories, conflict: str, settings: MountSettings) -> None:
@@ -137,7 +137,7 @@ async def _merge_versioned(histories: SecretHistories, conflict: str, settings: 
             )
     _apply_purge_protection(histories, outcome, settings)
     await _declare_ciphertexts(merge, outcome)
-    if await _differs(histories, outcome) and await _propose(histories, conflict):
+    if await _differs(histories, outcome) and _propose(merge, *classify(histories, outcome), conflict):
         await _store(histories, outcome, settings)
     if outcome.omitted:
         merge.propose(Step.MANUAL, outcome.omitted)
@@ -250,7 +250,7 @@ SECRETS = MergeRule(
     split=_split,
     merge=_merge,
     bulk=("versions/",),
-    attached=(*_BY_ID, *_DERIVED),
+    adopts_unforced=True,
     marks_adoption=False,
     shares_batches=True,
     after_restore=False,

@@ -258,7 +258,6 @@ MANAGED_CERTIFICATES = MergeRule(
     kind="key",
     owned=(_FOLDER, *_BULK, _WITHHELD, _PURGED, f"{store.DUE}/", f"{store.MOVING}/", f"{LEFTOVER}/"),
     bulk=_BULK,
-    attached=(*_BULK, f"{store.DUE}/", f"{store.MOVING}/"),
     split=_split,
     merge=_merge,
 )

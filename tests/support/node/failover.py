@@ -44,8 +44,8 @@ class Failover:
 
     def __init__(self, london: CoreNode, *engines: Any, **options: Any) -> None:
         self.london = london
-        self.knows_creations = True
-        """False for changes that were retained below feature level 7."""
+        self.knows_endings = True
+        """False for changes that 0.9.0 retained."""
         self.keyring = london.barrier.keyring.wrap(ROOT_KEY)
         self.paris = CoreNode(
             keyring=Keyring.unwrap(self.keyring, ROOT_KEY),
@@ -64,6 +64,7 @@ class Failover:
         london, paris = self.london, self.paris
         after = paris.consensus.applied_index = london.consensus.applied_index
         self.before = set(london.consensus.records)
+        self.proposed_before = len(london.consensus.proposed)
         for key, record in london.consensus.records.items():
             if not key.startswith(without):
                 await self.commit(Batch(puts=(Put(key, record.value),)))
@@ -83,8 +84,12 @@ class Failover:
             for key, record in records.items()
             if record.revision > fork.after or key.startswith(fork.gaps)
         ]
-        deletions = tuple(Deletion(key, fork.after + 1) for key in self.before - records.keys())
-        created = tuple(records.keys() - self.before) if self.knows_creations else ()
+        deleted = set(self.before)
+        if self.knows_endings:
+            batches = self.london.consensus.proposed[self.proposed_before :]
+            deleted.update(key for batch in batches for key in batch.deletes)
+        deletions = tuple(Deletion(key, fork.after + 1) for key in deleted - records.keys())
+        created = tuple(records.keys() - self.before)
         return [*parts, UnsentPart("london", 0, self.keyring, (), deletions, fork, created=created)]
 
     @property

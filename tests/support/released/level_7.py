@@ -13,12 +13,12 @@ from support.released.rewound import read_differences
 from support.released.state import FIRST_EXPIRY_S
 
 _UNSENT = {
-    "sys/policies/acl/new": "pending",
+    "sys/policies/acl/new": "conflict",
     "sys/policies/acl/edited": "conflict",
-    "auth/late/": "pending",
+    "auth/late/users/new": "conflict",
     "sys/network-rules/rule/removed": "conflict",
 }
-"""Without the record of its creation, a new policy or user would be a conflict, and a removed rule would be blocked."""
+"""Without its creation time, a removed rule would be blocked."""
 
 
 def check_timeline(node: Node, facts: dict[str, Any]) -> None:
@@ -74,7 +74,7 @@ def check_unsent_changes(node: Node, promoted: Node, keys_file: Path) -> None:
     )
     listed = {change["path"]: change["status"] for change in node.read(f"{DR}/unsent?limit=1000")["changes"]}
     assert {path: listed.get(path) for path in _UNSENT} == _UNSENT
-    node.write(f"{DR}/unsent", path="auth/late")
+    node.write(f"{DR}/unsent", path="auth/late", force=True, confirm=True)
     assert promoted.write("auth/late/login/new", password="pw-7")["client_token"]
 
 

@@ -144,10 +144,11 @@ def check_unsent_changes(former: Node, primary: Node, facts: dict[str, Any], key
         "the old primary follows",
     )
     rows = former.read(f"{DR}/unsent?detailed=true&limit=1000")["changes"]
-    assert [{name: row[name] for name in ("id", "path", "kind", "status")} for row in rows] == unsent["rows"]
+    assert [(row["id"], row["path"]) for row in rows] == [(row["id"], row["path"]) for row in unsent["rows"]]
+    assert not former.write(f"{DR}/unsent")["applied"], "0.9.0 did not record why the token and the secret ID ended"
 
     def apply(row: dict[str, Any]) -> None:
-        former.write(f"{DR}/unsent", id=row["id"], detailed=True, force=row["status"] == "conflict")
+        former.write(f"{DR}/unsent", id=row["id"], detailed=True, force=True)
 
     (first_user,) = (row for row in rows if row["path"] == "auth/userpass/users/first")
     apply(first_user)

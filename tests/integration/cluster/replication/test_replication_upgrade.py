@@ -158,7 +158,9 @@ def test_data_that_0_2_0_filtered_survives_the_promotion_of_the_filtered_seconda
         write(rome, f"{PERFORMANCE}/secondary/promote")
         wait_following(london, PERFORMANCE)
         assert read(london, f"{DR}/unsent/payments/released")["data"] == {"stage": "released"}
-        applied = eventually(lambda: write(london, f"{DR}/unsent", path="payments", force=True), "rome responds")
+        applied = eventually(
+            lambda: write(london, f"{DR}/unsent", path="payments", force=True, confirm=True), "rome responds"
+        )
         assert applied["skipped"] == []
         assert read(rome, "payments/data/released")["data"] == {"stage": "released"}
 
@@ -192,11 +194,12 @@ def test_unsent_changes_that_0_7_0_retained_are_applied(tmp_path: Path) -> None:
         assert thief.logical.read("auth/token/lookup-self").data, "paris has not heard of the revocation"
         skipped = eventually(lambda: write(london, f"{DR}/unsent"), "paris responds")["skipped"]
         assert ("sys/policies/acl/reader", "conflict") in [(one["path"], one["status"]) for one in skipped]
+        assert thief.logical.read("auth/token/lookup-self").data, "it may only have expired"
+        write(london, f"{DR}/unsent", ids=[one["id"] for one in skipped if one["kind"] != "secret"], force=True)
+        write(london, f"{DR}/unsent")
         assert read(paris, "secret/data/app")["data"] == {"by": "london"}
         with pytest.raises(errors.Unauthenticated):
             thief.logical.read("auth/token/lookup-self")
-        for path in ("sys/policies", "identity"):
-            write(london, f"{DR}/unsent", path=path, force=True)
         assert read(paris, "sys/policies/acl/reader")["policy"] == "# new"
         assert read(paris, "identity/entity/name/ann")["policies"] == ["reader"]
         assert not read(london, f"{DR}/unsent")["changes"]

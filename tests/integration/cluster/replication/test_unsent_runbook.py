@@ -86,19 +86,23 @@ def test_operator_forces_single_rows_and_tests_the_passwords(tmp_path: Path) -> 
         test_passwords = f"export PGHOST=127.0.0.1 PGPORT={database.port} PGDATABASE=postgres\n" + block("passwords")
         assert "authentication failed" in terminal.run(test_passwords, code=2)
 
-        assert "Changes to re-apply: 1." in terminal.run(block("unsent-apply"), code=2)
+        assert "Changes re-applied: 0." in terminal.run(block("unsent-apply"), code=2)
         listed = terminal.run(block("unsent-list"))
         ids = dict(re.findall(r"^(\S+) .*:\d\dZ +([0-9a-f]{12}) +conflict", listed, re.MULTILINE))
         wanted = ["auth/people/users/bob", "sys/notifications/subscriptions/vendor", "database/static-roles/app"]
-        assert list(ids) == [*wanted[:2], "auth/people/users/cleo", wanted[2]]
+        assert list(ids) == [*wanted[:2], "auth/people/users/cleo", wanted[2], "secret/shop/db"]
         assert re.search(r'token_policies +\["later"\]', terminal.run(f"{UNSENT} read auth/people/users/cleo"))
-        for path in wanted:
-            shown = terminal.run(f"ID={ids[path]}\n" + block("unsent-force"))
-            assert "Changes re-applied: 1." in shown
+        assert "pass -yes" in terminal.run(f"{UNSENT} apply -force auth/people", code=1)
+        with pytest.raises(errors.InvalidArgument, match="selects 2 changes"):
+            write(london, f"{DR}/unsent", path="auth/people", force=True)
+        assert "re-applied: 1." in terminal.run(f"{UNSENT} apply -force sys/notifications", code=2)
+        chosen = f"ID={ids[wanted[0]]} WANTED={ids[wanted[0]]},{ids[wanted[2]]} UNWANTED=auth/people\n"
+        assert "Changes re-applied: 2." in terminal.run(chosen + block("unsent-force"), code=2)
+        assert "No change remains." in terminal.run(chosen + block("unsent-skip"))
         terminal.run(test_passwords)
 
         remaining = json.loads(terminal.run(f"{UNSENT} list -format=json"))["data"]["changes"]
-        assert [row["path"] for row in remaining] == ["auth/people/users/cleo"]
+        assert [(row["path"], row["status"]) for row in remaining] == [("auth/people/users/cleo", "skipped")]
         assert "-id is empty" in terminal.run(f"{UNSENT} apply -id=", code=1)
         with pytest.raises(errors.InvalidArgument, match="is empty"):
             write(london, f"{DR}/unsent", id="")

@@ -42,7 +42,7 @@ class Access:
     def __init__(self, world: BaseWorld, seed: int) -> None:
         self._world = world
         self._rng = random.Random(f"access {seed}")  # so that the other steps of a seed stay the same
-        self._subjects: list[Subject] = []
+        self.subjects: list[Subject] = []
         self._removed: set[Subject] = set()
 
     async def install(self, site: Site) -> None:
@@ -54,7 +54,7 @@ class Access:
     async def work(self, site: Site) -> None:
         for _ in range(self._rng.randint(1, 4)):
             action = self._rng.choice(("create", "rewrite", "remove", "remove"))
-            subject = self._rng.choice(self._subjects)
+            subject = self._rng.choice(self.subjects)
             if action == "create":
                 await self._create(site, self._rng.choice(list(_KINDS)))
             elif await subject.works(site):
@@ -69,7 +69,7 @@ class Access:
 
     async def revoke_some_tokens(self, site: Site) -> None:
         """Revoke by prefix at a new primary, which may not have received the tokens."""
-        for subject in self._subjects:
+        for subject in self.subjects:
             if subject.kind.is_issued and self._rng.random() < 0.5:
                 self._note(site, "remove", subject)
                 await subject.run(site, subject.kind.remove)
@@ -77,18 +77,18 @@ class Access:
 
     async def _create(self, site: Site, title: str) -> None:
         kind = _KINDS[title]
-        values = {"name": f"n{len(self._subjects):03}", "mount": _MOUNTS[kind.mount_type]}
+        values = {"name": f"n{len(self.subjects):03}", "mount": _MOUNTS[kind.mount_type]}
         subject = Subject(title, kind, values, has_own_mount=kind is _SSH_ISSUER)  # all issuers share one row
         self._note(site, "create", subject)
         await subject.create(site)
-        self._subjects.append(subject)
+        self.subjects.append(subject)
 
     def _note(self, site: Site, action: str, subject: Subject) -> None:
         self._world.trace.add(f"{site.cluster}: {action} {subject}")
         self._world.counts[f"{subject.title}: {action}"] += 1
 
     async def observe(self, site: Site) -> dict[Subject, bool]:
-        return {subject: await subject.works(site) for subject in self._subjects}
+        return {subject: await subject.works(site) for subject in self.subjects}
 
     async def check_unchanged(self, site: Site, before: Mapping[Subject, bool], command: str) -> None:
         """A command may only bring a credential into the state that it should have."""
@@ -98,7 +98,7 @@ class Access:
 
     async def settle_failover(self, london: Site, paris: Site) -> None:
         """Force each row that names a credential in the wrong state, one at a time."""
-        rows = await read_pages(london, _UNSENT, "changes", detailed=True)
+        rows = await read_pages(london, _UNSENT, "changes")
         for subject in await self._find_wrong(paris, rows):
             named = [row for row in rows if row["status"] == "conflict" and subject.is_named(row)]
             for row in named:

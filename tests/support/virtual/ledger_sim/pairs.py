@@ -57,11 +57,13 @@ class Pairs:
         for (one, name), value in self._changed["paris"].items():
             if facts[one, name] != value:
                 raise Violation(f"undone: without -force, '{name}' of {one.path} is no longer the new primary's")
-        if not await objects.find(paris, _NEW_POLICY):
-            raise Violation("unlisted: a policy that was created after the fork needs -force")
+        if await objects.find(paris, _NEW_POLICY):
+            raise Violation("revived: a plain `unsent apply` has added a policy")
         await self._check_in_effect_or_listed(london, facts)
         for path in ("secret", "plain", "identity", "sys/policies"):
-            await run_command(self._world, partial(london.write, _UNSENT, path=path, force=True), paris, london)
+            await run_command(
+                self._world, partial(london.write, _UNSENT, path=path, force=True, confirm=True), paris, london
+            )
         await self._check_in_effect_or_listed(london, await self._observe(paris))
         if not await self._password.works(paris):
             raise Violation("lost: the password that the secret serves does not work")

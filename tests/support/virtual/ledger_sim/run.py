@@ -13,6 +13,7 @@ from support.virtual.ledger_sim import access, steps
 from support.virtual.ledger_sim.interruptions import run_command
 from support.virtual.ledger_sim.ledger import Entry, World
 from support.virtual.ledger_sim.objects import find
+from support.virtual.ledger_sim.outside import OutsideJudge
 from support.virtual.ledger_sim.pairs import Pairs
 from support.virtual.replication_sim.environment import Violation
 from support.virtual.replication_sim.runner import Result, simulate
@@ -248,12 +249,15 @@ async def _fail_over(world: World, london: Site) -> Site:
     paris = Site(world.clusters[1], await world.clusters[1].initialize(), {})
     pairs = Pairs(world)
     await pairs.create(london)
+    judge = OutsideJudge(world)
+    await judge.create(london)
     await paris.follow(london)
     await asyncio.sleep(1)
     london.disconnect(paris)
     world.trace.add("the link is cut")
     await steps.work(world, london)
     await pairs.change(london)
+    await judge.change_at_london(london)
     await paris.recover(f"{DR}/secondary/promote", force=True)
     await asyncio.sleep(2)
     await steps.work(world, paris)
@@ -261,23 +265,26 @@ async def _fail_over(world: World, london: Site) -> Site:
     if world.chance(0.5):
         await steps.rotate_password(world, paris)
     await pairs.change(paris)
+    await judge.change_at_paris(paris)
+    await judge.observe(london, paris)
     world.network.cut.clear()
     await london.until(lambda status: status["mode"] == "secondary" and status["whole"])
     world.counts["failovers"] += 1
     await world.check(paris, told={change["path"] for change in await _unsent(world, london)})
     serving = [entry for entry in await world.working(paris) if world.should_work(entry)]
     await _apply_without_force(world, london, paris)
+    await judge.check(paris)
     await world.access.settle_failover(london, paris)
     await pairs.check_and_force(london, paris)
     for mount in ("transit", "transform", "pki"):
-        await run_command(world, partial(london.write, UNSENT, path=mount, force=True), paris, london)
+        await run_command(world, partial(london.write, UNSENT, path=mount, force=True, confirm=True), paris, london)
     for entry in serving:
         if not await entry.works(paris):
             raise Violation(f"overwritten: {entry} worked until the unsent changes were applied")
     for change in await _unsent(world, london):
         if "-recover-as" in change["reason"]:
             await _recover(world, paris, change["path"], partial(london.write, UNSENT, path=change["path"]))
-    await london.write(UNSENT, path="transit", force=True)
+    await london.write(UNSENT, path="transit", force=True, confirm=True)
     london.cluster.crash()
     return paris
 
@@ -285,7 +292,7 @@ async def _fail_over(world: World, london: Site) -> Site:
 async def _apply_without_force(world: World, london: Site, paris: Site) -> None:
     worked = {entry: await entry.works(paris) for entry in world.entries}
     accepted = await world.access.observe(paris)
-    await run_command(world, partial(london.write, UNSENT, detailed=True), paris, london)
+    await run_command(world, partial(london.write, UNSENT), paris, london)
     await world.access.check_unchanged(paris, accepted, "a plain `unsent apply`")
     for entry, before in worked.items():
         if (works := await entry.works(paris)) != before and works != world.should_work(entry):

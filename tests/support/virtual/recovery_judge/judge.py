@@ -46,13 +46,13 @@ _AFTER_RESTORE = (
 Cast = Mapping[Subject, Story]
 
 
-async def _install(site: Site, stories: Sequence[Story], *, has_own_mounts: bool) -> Cast:
+async def _install(site: Site, stories: Sequence[Story]) -> Cast:
     """Enable the mounts, and create the objects that both histories have."""
     cast = {}
     numbers = itertools.count()
     for title, kind in KINDS.items():
         mount = ""
-        has_own_mount = bool(kind.mount_type) and (has_own_mounts or kind.needs_own_mount)
+        has_own_mount = bool(kind.mount_type) and kind.needs_own_mount
         for story in stories:
             if story is _REVOKED_UNSEEN and not kind.is_issued:
                 continue
@@ -102,20 +102,18 @@ async def _fail_over(london: Site, paris: Site, cast: Cast, *, rotates: bool) ->
     await london.until(lambda status: status["mode"] == "secondary" and status["whole"])
 
 
-async def judge_failover(london: Site, paris: Site, *, rotates: bool, detailed: bool) -> list[str]:
+async def judge_failover(london: Site, paris: Site, *, rotates: bool) -> list[str]:
     """Return what a plain `unsent apply` has done wrong.
 
     rotates: whether the old primary rotates its data key, which rewrites every record.
-    detailed: whether each object is a change. Otherwise it has its own mount, so that no other conflict protects it.
     """
-    cast = await _install(london, (*_AFTER_FAILOVER, _REVOKED_UNSEEN), has_own_mounts=not detailed)
+    cast = await _install(london, (*_AFTER_FAILOVER, _REVOKED_UNSEEN))
     await _fail_over(london, paris, cast, rotates=rotates)
     before = await _observe(paris, cast)
-    selection = {"detailed": True} if detailed else {}
-    preview = await read_pages(london, _UNSENT, "changes", **selection)
-    while (await london.write(_UNSENT, **selection))["more"]:
+    preview = await read_pages(london, _UNSENT, "changes")
+    while (await london.write(_UNSENT))["more"]:
         pass
-    remaining = await read_pages(london, _UNSENT, "changes", **selection)
+    remaining = await read_pages(london, _UNSENT, "changes")
     faults = []
     for subject, works in (await _observe(paris, cast)).items():
         story = cast[subject]
@@ -142,7 +140,7 @@ async def _repair(site: Site) -> None:
 
 async def judge_repair(site: Site, *, rotates: bool) -> list[str]:
     """Return what a restore and its repair have done wrong. rotates: whether the data key is rotated in between."""
-    cast = await _install(site, _AFTER_RESTORE, has_own_mounts=False)
+    cast = await _install(site, _AFTER_RESTORE)
     await asyncio.sleep(2)
     snapshot = await save(site)
     await asyncio.sleep(2)

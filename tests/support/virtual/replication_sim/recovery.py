@@ -243,7 +243,9 @@ async def _reapply_secret(world: World, holder: Cluster, primary: Cluster, secre
 
 async def _apply(world: World, holder: Cluster, path: str, *, force: bool) -> list[str]:
     """Re-apply the unsent changes at a path, and return the actions that were applied."""
-    result = (await world.admin(holder, "update", _UNSENT, {"path": path, "force": force}, timeout_s=10)).data
+    result = (
+        await world.admin(holder, "update", _UNSENT, {"path": path, "force": force, "confirm": True}, timeout_s=10)
+    ).data
     applied = [change["action"] for change in result["applied"]]
     skipped = [f"{change['action']}: {change['reason']}" for change in result["skipped"]]
     world.trace.add(f"    {holder}: unsent apply {path}, force={force}: applied {applied}, skipped {skipped}")

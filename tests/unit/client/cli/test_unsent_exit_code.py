@@ -1,4 +1,4 @@
-"""A skipped change may be a revocation, so a script must not go on to discard it."""
+"""A remaining change may be a revocation, so a script must not go on to discard it."""
 
 import pytest
 
@@ -7,8 +7,8 @@ from holdfast.client.cli.main import run
 from holdfast.client.cli.operator import unsent
 
 
-@pytest.mark.parametrize(("skipped", "code"), [(0, 0), (1, 2)])
-def test_unsent_apply_fails_if_a_change_was_skipped(app: App, monkeypatch, skipped: int, code: int) -> None:
-    result = {"applied": [], "more": False, "skipped": [], "skipped_count": skipped}
+@pytest.mark.parametrize(("remaining", "code"), [(0, 0), (1, 2)])
+def test_unsent_apply_fails_if_a_change_remains(app: App, monkeypatch, remaining: int, code: int) -> None:
+    result = {"applied": [], "more": False, "skipped": [], "skipped_count": 0, "remaining": remaining}
     monkeypatch.setattr(unsent, "_write", lambda *_: result)
     assert run(["operator", "replication", "unsent", "apply", "-yes"], app) == code

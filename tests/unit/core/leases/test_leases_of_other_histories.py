@@ -45,7 +45,7 @@ async def test_revocation_by_prefix_covers_an_unsent_lease_of_a_later_generation
     await sites.promote()
     await add_job(sites.london, "lease/creds/other")
     lease = await issue(sites.london)
-    await sites.unsent.apply()
+    await sites.unsent.apply(force=True)
     assert await remaining(sites.paris, lease) == [lease]
     await add_job(sites.paris, "lease/creds/r")
     assert await remaining(sites.paris, lease) == []
@@ -60,7 +60,7 @@ async def test_unsent_revocation_by_prefix_covers_only_the_leases_from_before_it
     await add_job(sites.london, "lease/creds/r")
     later = await issue(sites.london)
     own = await issue(sites.paris)
-    await sites.unsent.apply()
+    await sites.unsent.apply(force=True)
     assert await remaining(sites.paris, replicated, outside, unsent, later, own) == [outside, later, own]
 
 

@@ -115,7 +115,7 @@ async def test_unsent_obligation_is_applied_although_other_changes_conflict(is_d
     await sites.london.ask("delete", PATH)
     if is_disabled:
         await sites.london.ask("delete", "sys/mounts/gcp")
-    await sites.unsent.apply(force=is_disabled)
+    await sites.unsent.apply("" if is_disabled else "gcp/obligations", force=True)
     google.can_delete = True
     await work_for(sites.paris, 2)
     assert google.created() == []
@@ -127,7 +127,7 @@ async def test_unsent_obligation_waits_while_the_primary_has_the_roleset() -> No
     await sites.london.ask("update", PATH, ROLESET)
     await sites.promote()
     await sites.london.ask("delete", PATH)
-    await sites.unsent.apply("gcp/obligations")
+    await sites.unsent.apply("gcp/obligations", force=True)
     google.can_delete = True
     await work_for(sites.paris, 1)
     assert [item["detail"] for item in await attention_items(sites.paris)] == google.created() != []

@@ -49,7 +49,7 @@ async def test_unsent_registrations_are_rows_and_apply_with_their_grant() -> Non
     for name in ("ca", "other"):
         await sites.london.ask("update", f"{KEYS}/{name}", {"key_label": name})
     await sites.london.ask("update", "sys/mounts/ssh", {"type": "ssh", "config": {"allowed_managed_keys": ["ca"]}})
-    rows = (await sites.unsent.list_changes("", detailed=True)).changes
+    rows = (await sites.unsent.list_changes()).changes
     assert {f"{KEYS}/ca", f"{KEYS}/other"} <= {row["path"] for row in rows}
     await sites.unsent.apply(force=True)
     stored = await sites.paris.ask("read", f"{KEYS}/ca")
@@ -63,7 +63,7 @@ async def test_unsent_grant_does_not_apply_to_another_key_with_its_name() -> Non
     await sites.london.ask("update", f"{KEYS}/ca", {"key_label": "team"})
     await sites.london.ask("update", "sys/mounts/ssh", {"type": "ssh", "config": {"allowed_managed_keys": ["ca"]}})
     await sites.paris.ask("update", f"{KEYS}/ca", {"key_label": "company"})
-    await sites.unsent.apply(force=False)
+    await sites.unsent.apply("sys/mounts/ssh", force=True)
     assert "ssh/" in await sites.paris.ask("read", "sys/mounts")
     stored = await sites.paris.ask("read", f"{KEYS}/ca")
     assert (stored["key_label"], stored["granted_mounts"]) == ("company", [])

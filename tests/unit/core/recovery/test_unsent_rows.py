@@ -1,4 +1,4 @@
-"""The detailed list of unsent changes: one row is one object, which can be read, previewed and forced alone."""
+"""The list of unsent changes: one row is one object, which can be read, previewed and forced alone."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -60,7 +60,7 @@ async def find(node: CoreNode, path: str) -> Any:
 
 
 async def list_rows(sites: Failover, path: str = "") -> list[Row]:
-    return (await sites.unsent.list_changes(path, detailed=True)).changes
+    return (await sites.unsent.list_changes(path)).changes
 
 
 async def row_at(sites: Failover, path: str) -> Row:
@@ -69,7 +69,7 @@ async def row_at(sites: Failover, path: str) -> Row:
 
 
 async def force(sites: Failover, row: Row) -> None:
-    result = await sites.unsent.apply(force=True, change_id=row["id"])
+    result = await sites.unsent.apply(force=True, ids=[row["id"]])
     assert [applied["id"] for applied in result.applied] == [row["id"]]
 
 
@@ -126,35 +126,13 @@ def test_every_built_in_plugin_with_roles_or_users_declares_its_layout() -> None
     assert lacking == {"transit", "totp"}, "a merge rule lists each of their keys"
 
 
-async def test_default_list_keeps_one_row_for_a_mount() -> None:
-    sites = await diverge(KINDS[0])
-    (row,) = (await sites.unsent.list_changes()).changes
-    assert (row["path"], row["kind"], row["record_count"]) == ("auth/userpass/", "engine", 4)
-    assert "id" not in row
-
-
 async def test_prefix_still_forces_all_rows_below_it() -> None:
     sites = await diverge(KINDS[0])
-    assert len((await sites.unsent.apply("auth/userpass", force=True, detailed=True)).applied) == 4
+    assert len((await sites.unsent.apply("auth/userpass", force=True)).applied) == 4
     assert await list_rows(sites) == []
 
 
-@pytest.mark.parametrize("first", [False, True], ids=["default", "detailed"])
-@pytest.mark.parametrize("second", [False, True], ids=["default", "detailed"])
-async def test_object_that_was_applied_and_deleted_stays_deleted(first: bool, second: bool) -> None:
-    sites = await Failover.start()
-    await write(sites.london, "sys/auth/approle", type="approle")
-    await sites.promote()
-    for name in ("a", "b"):
-        await write(sites.london, f"auth/approle/role/{name}")
-    await write(sites.london, "auth/approle/role/a/secret-id")
-    assert not (await sites.unsent.apply(detailed=first)).skipped
-    await sites.paris.ask("delete", "auth/approle/role/a")
-    assert not (await sites.unsent.apply(detailed=second)).applied
-    assert (await sites.paris.ask("list", "auth/approle/role/"))["keys"] == ["b"]
-
-
-async def test_applying_one_new_object_leaves_the_others_pending() -> None:
+async def test_applying_one_new_object_leaves_the_others() -> None:
     sites = await Failover.start()
     await write(sites.london, "sys/auth/approle", type="approle")
     await sites.promote()
@@ -162,9 +140,9 @@ async def test_applying_one_new_object_leaves_the_others_pending() -> None:
         await write(
             sites.london, f"auth/approle/role/{name}", role_id=name, bind_secret_id=False, token_bound_cidrs="0.0.0.0/0"
         )
-    await sites.unsent.apply("auth/approle/role/b", detailed=True)
+    await sites.unsent.apply("auth/approle/role/b", force=True)
     assert await sites.paris.token_by("auth/approle/login", {"role_id": "b"}, token="", remote_address="127.0.0.1:1")
-    assert [(row["path"], row["status"]) for row in await list_rows(sites)] == [("auth/approle/role/a", "pending")]
+    assert [(row["path"], row["status"]) for row in await list_rows(sites)] == [("auth/approle/role/a", "conflict")]
 
 
 async def test_secret_ids_are_rows_unless_their_role_was_deleted() -> None:
@@ -209,7 +187,7 @@ async def test_id_tells_apart_rows_with_one_path() -> None:
     await force(sites, rows["rotator"])
     assert (await sites.paris.ask("read", "secret/data/rotators/r"))["data"] == {"v": "paris"}
     with pytest.raises(NotFound):
-        await sites.unsent.apply(force=True, change_id="0" * 12)
+        await sites.unsent.apply(force=True, ids=["0" * 12])
 
 
 async def test_read_shows_only_what_the_present_policies_allow() -> None:
@@ -281,12 +259,12 @@ async def test_every_row_is_readable_and_previewed_as_it_is_applied() -> None:
         if row["action"] == "write" and row["kind"] not in ("engine", "system"):
             assert (await read_sides(sites, row))["unsent"]["error"] == "", row["path"]
 
-    for options in ({}, {"path": "auth/userpass", "force": True}):
+    for options in ({"path": "auth/userpass", "force": True}, {"force": True}):
         before = dict(sites.paris.consensus.records)
-        preview = await sites.unsent.for_preview().apply(detailed=True, **options)
+        preview = await sites.unsent.for_preview().apply(**options)
         assert sites.paris.consensus.records == before
         assert preview.applied
-        assert preview == await sites.unsent.apply(detailed=True, **options)
+        assert preview == await sites.unsent.apply(**options)
 
 
 async def diverge_tables() -> Failover:
@@ -324,7 +302,7 @@ async def test_all_differing_entries_are_listed_if_the_notes_do_not_reach_the_fo
     assert (await sites.listed()).keys() >= OWN_TABLE_ROWS | {"sys/mounts/tuned", "sys/mounts/disabled"}
 
 
-@pytest.mark.parametrize("selected", ["group", "entity", "default list"])
+@pytest.mark.parametrize("selected", ["group", "identity"])
 async def test_removal_from_a_group_restores_no_policy(selected: str) -> None:
     sites = await Failover.start()
     london, paris = sites.london, sites.paris
@@ -339,8 +317,8 @@ async def test_removal_from_a_group_restores_no_policy(selected: str) -> None:
     (row,) = await list_rows(sites)
     assert (row["path"], row["name"], row["action"], row["status"]) == (group, "bob in dev", "delete", "conflict")
     assert (await read_sides(sites, row))["unsent"]["data"]["member_entity_ids"] == [ann]
-    path = {"group": group, "entity": entity, "default list": "identity"}[selected]
-    await sites.unsent.apply(path, force=True, detailed=selected != "default list")
+    path = group if selected == "group" else selected
+    await sites.unsent.apply(path, force=True)
     assert (await paris.ask("read", group))["member_entity_ids"] == [ann]
     assert [(await paris.ask("read", path))["policies"] for path in (group, entity)] == [["reader"]] * 2
 
@@ -363,7 +341,7 @@ async def test_settings_that_changed_besides_the_members_stay_listed(order: str)
     }
     for data in writes[order]:
         await write(london, group, **data)
-    await sites.unsent.apply(group, force=True, detailed=True)
+    await sites.unsent.apply(group, force=True)
     assert (await sites.paris.ask("read", group))["policies"] == ["reader"]
 
 

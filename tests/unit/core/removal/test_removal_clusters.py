@@ -157,7 +157,7 @@ def test_removal_that_a_failover_lost_is_carried_out_once_it_is_applied() -> Non
     run_sites(test)
 
 
-def test_unsent_removal_is_listed_as_a_revocation_and_waits_for_its_entity() -> None:
+def test_plain_apply_repeats_an_unsent_removal() -> None:
     async def test(london: Site, berlin: Site) -> None:
         await add_people(london)
         await berlin.follow(london, DR)
@@ -169,17 +169,34 @@ def test_unsent_removal_is_listed_as_a_revocation_and_waits_for_its_entity() -> 
         user = await log_in(berlin)
         london.cluster.network.cut.clear()
         await london.until(lambda status: status.get("whole") and status["has_unsent"])
-        (row,) = (await london.write(UNSENT, path=REMOVAL, detailed=True))["skipped"]
-        assert not (await london.write(UNSENT, id=row["id"], force=True))["applied"]
-        assert (row["action"], row["status"]) == ("revoke", "blocked")
+        result = await london.write(UNSENT)
+        (row,) = (row for row in result["applied"] if row["path"].startswith(REMOVAL))
+        assert (row["action"], result["remaining"]) == ("revoke", 0)
         assert "(ann)" in row["name"]
-        assert f"identity/entity/id/{ann}" in row["reason"]
-
-        await london.write(UNSENT, path=f"identity/entity/id/{ann}", force=True)
-        assert (await london.write(UNSENT, id=row["id"], force=True))["applied"]
         await reach(berlin, ann, "complete")
         await enable(berlin, ann)
         assert not await is_accepted(user)
+
+    run_sites(test)
+
+
+def test_primarys_removal_runs_again_after_an_apply() -> None:
+    async def test(london: Site, berlin: Site) -> None:
+        await add_people(london)
+        await berlin.follow(london, DR)
+        ann = await log_in(london)
+        await asyncio.sleep(5)
+        london.disconnect(berlin)
+        created = await ann.write("auth/people/role/bob/secret-id")
+        await berlin.recover(f"{DR}/secondary/promote")
+        entity_id = await start(berlin, revoke_created=True)
+        await reach(berlin, entity_id, "complete")
+        london.cluster.network.cut.clear()
+        await london.until(lambda status: status.get("whole") and status["has_unsent"])
+        assert (await london.write(UNSENT, path="auth/people", force=True))["applied"]
+        await reach(berlin, entity_id, "complete")
+        accessors = (await ask(berlin, "list", "auth/people/role/bob/secret-id"))["keys"]
+        assert created["secret_id_accessor"] not in accessors
 
     run_sites(test)
 
@@ -199,7 +216,7 @@ def test_removal_and_deletion_outlast_a_failover_and_the_former_primarys_changes
         await reach(berlin, await start(berlin), "complete")
         london.cluster.network.cut.clear()
         await london.until(lambda status: status.get("whole") and status["has_unsent"])
-        await london.write(UNSENT, path="identity", force=True)
+        await london.write(UNSENT, path="identity", force=True, confirm=True)
         await asyncio.sleep(10)
         assert (await ask(berlin, "read", ann))["policies"] == ["staff"]
         with pytest.raises(PermissionDenied, match="removed"):

@@ -250,7 +250,7 @@ async def _reapply_unsent(world: MistakesWorld) -> None:
         if holdings.unsent:
             forks = {(part.epoch, part.fork, part.digest) for part in unsent.kept(cluster.state)}
             world.counts["several forks re-applied"] += len(forks) > 1
-            for data in ({}, {"path": "secret", "force": True}):
+            for data in ({}, {"path": "secret", "force": True, "confirm": True}):
                 result = (await world.execute(Command(cluster, UNSENT, data))).data
                 skipped = [f"{change['path']}: {change['reason']}" for change in result["skipped"]]
                 world.trace.add(f"    applied {[change['path'] for change in result['applied']]}, skipped {skipped}")

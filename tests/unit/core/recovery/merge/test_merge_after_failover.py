@@ -8,14 +8,9 @@ import pytest
 from support.node.core_node import CoreNode
 from support.node.failover import Failover
 
-from holdfast.core.mounts.scope import ROOT
-from holdfast.core.plugin.walking import scan_tree
-from holdfast.core.recovery.markers import APPLIED
 from holdfast.core.recovery.merge import planning
-from holdfast.core.recovery.unsent import service
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from holdfast.storage.batch import Batch
-from holdfast.storage.transaction import Transaction
 
 KEY = "transit/keys/x"
 TEXT = "aGk="
@@ -204,7 +199,7 @@ async def test_forced_deletion_spares_a_template_that_the_primary_uses() -> None
 async def test_repeated_apply_does_not_recreate_a_deleted_oidc_key() -> None:
     sites = await start()
     await sites.london.ask("update", "identity/oidc/key/x", {"algorithm": "EdDSA"})
-    await sites.unsent.apply()
+    await sites.unsent.apply(force=True)
     await sites.paris.ask("delete", "identity/oidc/key/x")
     assert await sites.listed() == {}
 
@@ -220,25 +215,6 @@ def interrupt_after(sites: Failover, count: int, monkeypatch: pytest.MonkeyPatch
         return await commit(batch)
 
     monkeypatch.setattr(sites, "commit", commit_or_fail)
-
-
-@pytest.mark.parametrize("is_deleted", [False, True])
-async def test_interrupted_addition_continues_unless_a_part_was_deleted(
-    is_deleted: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(service, "BATCH_BYTES", 1)
-    sites = await start("pki", "pki/roles/common")
-    for name in "abcd":
-        await sites.london.ask("update", f"pki/roles/{name}")
-    interrupt_after(sites, 3, monkeypatch)
-    with pytest.raises(Unavailable):
-        await sites.unsent.apply("pki")
-    assert "d" not in (await sites.paris.ask("list", "pki/roles"))["keys"]
-    if is_deleted:
-        await sites.paris.ask("delete", "pki/roles/a")
-    await sites.unsent.apply("pki")
-    assert ("a" in (await sites.paris.ask("list", "pki/roles"))["keys"]) != is_deleted
-    assert await sites.listed() == ({"pki/": "write conflict"} if is_deleted else {})
 
 
 async def test_interrupted_adoption_does_not_recreate_a_deleted_token(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -259,16 +235,3 @@ async def test_interrupted_adoption_does_not_recreate_a_deleted_token(monkeypatc
     await sites.paris.ask("delete", "transform/tokens/r", {"token": deleted})
     await sites.unsent.apply("transform/transformation")
     assert [token for token in tokens if not await decodes(token)] == [deleted]
-
-
-@pytest.mark.parametrize("is_former_primary", [False, True])
-async def test_former_primary_prunes_the_markers_and_nothing_returns(is_former_primary: bool) -> None:
-    sites = await start()
-    tokens = [(await sites.london.auth("auth/token/create", {"policies": "default"}))["client_token"] for _ in "abc"]
-    await sites.unsent.apply(force=True)
-    await sites.paris.ask("update", "auth/token/revoke", {"token": tokens[0]})
-    sites.knows_creations = is_former_primary
-    await sites.unsent.prune_markers()
-    txn = Transaction(sites.paris.consensus, sites.paris.barrier)
-    assert len([name async for name in scan_tree(txn, ROOT.local(APPLIED))]) == (1 if is_former_primary else 3)
-    assert set((await sites.listed()).values()) == {"write conflict"}  # as at a cluster that still retains them

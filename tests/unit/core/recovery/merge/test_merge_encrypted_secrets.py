@@ -48,12 +48,12 @@ async def find_reason(sites: Failover) -> str:
 
 
 @pytest.mark.parametrize("key_type", ["aes256-gcm96", "rsa-2048"])
-async def test_secret_brings_the_key_version_that_it_needs_and_no_retirement(key_type: str) -> None:
+async def test_secret_follows_the_key_version_that_it_needs(key_type: str) -> None:
     sites = await start(type=key_type)
     await rotate_and_put(sites.london, "london")
     await write(sites.london, f"{KEY}/config", min_decryption_version=2)
-    assert (await sites.listed())["secret/x"] == "write pending"
-    await sites.unsent.apply("secret", force=True)
+    assert not (await sites.unsent.apply("secret", force=True)).applied
+    await sites.unsent.apply()
     assert await get(sites.paris) == "london"
     assert await sites.listed() == {KEY: "delete conflict"}
 
@@ -100,7 +100,7 @@ async def test_key_in_a_moved_mount_is_found() -> None:
     sites = await start()
     await rotate_and_put(sites.london, "london")
     await sites.paris.ask("update", "sys/remount", {"from": "transit", "to": "keys"})
-    await sites.unsent.apply("secret")
+    await sites.unsent.apply()
     assert await get(sites.paris) == "london"
 
 
@@ -116,14 +116,14 @@ async def test_version_that_the_former_primary_retired_does_not_block_its_secret
 async def test_secret_that_was_applied_without_its_key_is_listed_until_it_is_written(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async def provide_nothing(_keys: TransitKeys, plan: object, *_: object) -> object:
-        return plan
+    async def find_none(*_: object) -> str:
+        return ""
 
     sites = await start()
     await rotate_and_put(sites.london, "london")
     await write(sites.paris, f"{KEY}/rotate")
     with monkeypatch.context() as as_in_0_8:
-        as_in_0_8.setattr(TransitKeys, "provide", provide_nothing)
+        as_in_0_8.setattr(TransitKeys, "find_obstacle", find_none)
         await sites.unsent.apply()
     assert "the primary has this value" in await find_reason(sites)
     await put(sites.paris, "london")

@@ -207,12 +207,12 @@ def test_every_plugin_has_a_case_or_no_keys() -> None:
 
 
 @pytest.mark.parametrize("name", KINDS)
-async def test_new_secret_is_added_without_a_flag(name: str) -> None:
+async def test_new_secret_is_added_by_force(name: str) -> None:
     histories = Histories()
     sites = await histories.start(KINDS[name])
     await sites.promote()
     created = await histories.run(sites.london, KINDS[name].create)
-    await sites.unsent.apply()
+    await sites.unsent.apply(force=True)
     assert created <= await stored_secrets(sites.paris)
 
 

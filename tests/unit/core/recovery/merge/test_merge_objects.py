@@ -120,7 +120,7 @@ async def test_moved_secret_keeps_rotating() -> None:
     await write(sites.london, "secret/rotation/x", after_days=1, immediately=False)
     await sites.promote()
     await write(sites.london, "sys/kv/move", source="secret/x", destination="secret/y")
-    await sites.unsent.apply()
+    await sites.unsent.apply(force=True)
     assert await sites.listed() == {}
     await rotate_due(sites.paris, 86_500)
     assert await get(sites.paris, "y") != "common"
@@ -210,64 +210,24 @@ async def test_objects_that_the_primary_deleted_return_only_with_force() -> None
         assert await sites.paris.ask("read", path) == await sites.london.ask("read", path)
 
 
-async def test_objects_that_were_created_after_the_fork_need_no_force() -> None:
+async def test_new_objects_need_force() -> None:
     sites = await failover_with_objects(are_common=False)
-    assert list((await sites.listed()).values()) == ["write pending"] * len(OBJECTS)
-    await sites.unsent.apply()
+    assert list((await sites.listed()).values()) == ["write conflict"] * len(OBJECTS)
+    assert not (await sites.unsent.apply()).applied
+    await sites.unsent.apply(force=True)
     assert await sites.listed() == {}
 
 
-async def test_objects_that_were_applied_and_then_deleted_do_not_return() -> None:
+async def test_objects_that_were_applied_and_then_deleted_return_only_by_their_id() -> None:
     sites = await failover_with_objects(are_common=False)
-    await sites.unsent.apply()
+    await sites.unsent.apply(force=True)
     for path in OBJECTS:
         await sites.paris.ask("delete", path)
-    assert not (await sites.unsent.apply()).applied
-    await sites.unsent.apply("sys/policies", force=True)
+    result = await sites.unsent.apply(force=True)
+    assert (result.applied, result.remaining) == ([], 0)
+    [row] = (await sites.unsent.list_changes("sys/policies")).changes
+    await sites.unsent.apply(ids=[row["id"]], force=True)
     assert (await sites.paris.ask("read", "sys/policies/acl/reader"))["policy"] == "# two"
-
-
-async def test_token_that_was_applied_and_then_revoked_does_not_return() -> None:
-    sites = await start()
-    await sites.promote()
-    issued = await sites.london.auth("auth/token/create", {"policies": ["default"]})
-    await sites.unsent.apply(force=True)
-    await write(sites.paris, "auth/token/revoke", token=issued["client_token"])
-    assert not (await sites.unsent.apply()).applied
-    assert await sites.listed() == {f"auth/token/accessors/{issued['accessor']}": "write conflict"}
-
-
-async def test_cubbyhole_secret_that_was_applied_and_then_deleted_does_not_return() -> None:
-    sites = await start()
-    await sites.promote()
-    await write(sites.london, "cubbyhole/x", a="1")
-    assert (await sites.unsent.apply()).applied
-    await sites.paris.ask("delete", "cubbyhole/x")
-    assert not (await sites.unsent.apply()).applied
-
-
-@pytest.mark.parametrize("path", ["sys/mounts/plain", "sys/namespaces/team"])
-async def test_mount_or_namespace_that_was_applied_and_then_removed_does_not_return(path: str) -> None:
-    sites = await start()
-    await sites.promote()
-    await write(sites.london, "sys/mounts/plain", **PLAIN)
-    await write(sites.london, "sys/namespaces/team")
-    await write(sites.london, "team/sys/mounts/plain", **PLAIN)
-    await sites.unsent.apply()
-    await sites.paris.ask("delete", path)
-    for _ in range(3):
-        await run_due_work(sites.paris.housekeeper())
-    assert not (await sites.unsent.apply()).applied
-    assert (await sites.listed())[path] == "write conflict"
-
-
-async def test_objects_without_a_known_creation_need_force() -> None:
-    sites = await failover_with_objects(are_common=False)
-    sites.knows_creations = False
-    conflicts = {path for path, status in (await sites.listed()).items() if status == "write conflict"}
-    assert conflicts == {"sys/policies/acl/reader", "secret/"}
-    await sites.unsent.apply(force=True)
-    assert await sites.listed() == {}
 
 
 async def add_alias(node: CoreNode, entity_id: str, name: str) -> None:
@@ -281,8 +241,8 @@ async def test_alias_stays_with_the_primarys_entity() -> None:
     ids = [(await write(node, "identity/entity"))["id"] for node in (sites.london, sites.paris)]
     await add_alias(sites.london, ids[0], "ann")
     await add_alias(sites.paris, ids[1], "ann")
-    await sites.unsent.apply(force=True)
-    assert (await sites.listed())[f"identity/entity/id/{ids[0]}"] == "write blocked"
+    [row] = (await sites.unsent.apply(force=True)).skipped
+    assert (row["path"], row["status"]) == (f"identity/entity/id/{ids[0]}", "blocked")
     with pytest.raises(NotFound):
         await sites.paris.ask("read", f"identity/entity/id/{ids[0]}")
 
@@ -298,7 +258,7 @@ async def test_forced_entity_keeps_the_primarys_alias_groups_and_disabling() -> 
     await write(sites.paris, "identity/group/name/left", member_entity_ids=[])
     await write(sites.paris, "identity/entity/name/ann", disabled=True)
     await sites.unsent.apply(f"identity/entity/id/{ann}", force=True)
-    await sites.unsent.apply()
+    await sites.unsent.apply(f"identity/group/id/{joined['id']}", force=True)
     entity = await sites.paris.ask("read", "identity/entity/name/ann")
     assert (entity["metadata"], entity["disabled"], entity["group_ids"]) == ({"team": "web"}, True, [joined["id"]])
     assert [alias["name"] for alias in entity["aliases"]] == ["ann"]
@@ -311,7 +271,7 @@ async def test_new_groups_are_nested_in_any_order() -> None:
     ids: list[str] = []
     for _ in range(8):
         ids.append((await write(sites.london, "identity/group", member_group_ids=ids[-1:]))["id"])
-    await sites.unsent.apply()
+    await sites.unsent.apply(force=True)
     assert await sites.listed() == {}
     assert (await sites.paris.ask("read", f"identity/group/id/{ids[3]}"))["parent_group_ids"] == [ids[4]]
 
@@ -348,7 +308,7 @@ async def test_mfa_enforcement_is_applied_with_its_method_and_keeps_the_primarys
         methods[name] = (await write(node, "identity/mfa/method/totp", issuer=name))["method_id"]
         path = f"identity/mfa/login-enforcement/{name}"
         await write(node, path, mfa_method_ids=[methods[name]], auth_method_types=["approle"])
-    await sites.unsent.apply("identity/mfa/login-enforcement/london")
+    await sites.unsent.apply("identity/mfa/login-enforcement/london", force=True)
     assert await sites.listed() == {}
     for name, method in methods.items():
         assert (await sites.paris.ask("read", f"identity/mfa/login-enforcement/{name}"))["mfa_method_ids"] == [method]

@@ -77,25 +77,6 @@ async def test_unsent_password_is_chosen_and_no_choice_undoes_its_next_rotation(
     assert await sites.listed() == {}
 
 
-@pytest.mark.parametrize("path", ["", "database"])
-async def test_force_takes_the_password_that_only_the_old_primary_rotated(path: str) -> None:
-    sites = await start()
-    await sites.london.ask("update", ROTATE)
-    await sites.unsent.apply(path)
-    assert not await logs_in(sites)
-    assert not (await sites.unsent.apply(path, force=True)).skipped
-    assert await logs_in(sites)
-    assert await sites.listed() == {}
-
-
-async def test_force_changes_nothing_if_neither_password_works() -> None:
-    sites = await start()
-    for site, password in ((sites.london, "london"), (sites.paris, "paris")):
-        await site.ask("update", CONNECTION, {"password": password, "verify_connection": False})
-    await sites.unsent.apply(force=True)
-    assert await sites.listed() == {CONNECTION: "write blocked"}
-
-
 async def test_settings_with_the_same_password_are_forced() -> None:
     sites = await start()
     await sites.london.ask("update", CONNECTION, {"allowed_roles": "*"})
@@ -128,7 +109,7 @@ async def test_password_that_holdfast_cannot_rotate_is_forced_like_any_setting()
     await sites.london.ask("update", path, {"password": "first", **settings})
     await sites.promote()
     await sites.london.ask("update", path, {"password": "second", **settings})
-    assert await sites.listed() == {"rabbitmq/": "write conflict"}
+    assert await sites.listed() == {path: "write conflict"}
     await sites.unsent.apply(force=True)
     assert await sites.listed() == {}
 

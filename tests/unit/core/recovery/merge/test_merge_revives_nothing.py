@@ -1,4 +1,4 @@
-"""Without `-force`, no rule and no copy adds what the primary may have removed."""
+"""Without `-force`, nothing is added that the primary may have removed."""
 
 from typing import Any
 
@@ -7,11 +7,7 @@ from msgspec.structs import replace
 from support.node.failover import Failover
 
 from holdfast.cluster.replication.epochs import ALL_SHARED
-from holdfast.core.plugin.internal.merging import Merge, MergeRule, Step, split_by_name
-from holdfast.engines.totp import TotpEngine
 from holdfast.proto.errors import NotFound
-
-TOTP_KEY = {"generate": True, "issuer": "shop", "account_name": "ann", "qr_size": 0}
 
 
 def rewrite_everything(sites: Failover) -> None:
@@ -29,25 +25,6 @@ async def start(engine: str, path: str, **data: Any) -> Failover:
 
 async def status_of(sites: Failover, path: str) -> str:
     return (await sites.listed())[path]
-
-
-async def test_rule_that_adopts_everything_adds_only_what_is_new(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def adopt(merge: Merge) -> None:
-        for path, record in merge.changed.items():
-            if record and await merge.serving.get(path) is None and merge.propose(Step.ADOPT, "it was created"):
-                merge.serving.put(path, record)
-
-    rule = MergeRule(kind="key", owned=("keys/",), split=split_by_name("keys/", "keys/"), merge=adopt)
-    monkeypatch.setattr(TotpEngine, "merge_rules", (rule,))
-    sites = await start("totp", "totp/keys/deleted", **TOTP_KEY)
-    await sites.london.ask("update", "totp/keys/deleted", {"enabled": True})
-    await sites.london.ask("update", "totp/keys/new", TOTP_KEY)
-    await sites.paris.ask("delete", "totp/keys/deleted")
-    await sites.unsent.apply()
-    assert (await sites.paris.ask("list", "totp/keys"))["keys"] == ["new"]
-    assert await sites.listed() == {"totp/keys/deleted": "write conflict"}
-    await sites.unsent.apply(force=True)
-    assert await sites.listed() == {}
 
 
 async def test_new_tokenized_value_is_added_without_a_deleted_one() -> None:
@@ -111,12 +88,11 @@ async def test_deleted_cubbyhole_secret_stays_deleted() -> None:
 
 async def test_cubbyhole_of_a_new_token_waits_for_the_token() -> None:
     sites = await start("transit", "transit/keys/x")
-    sites.knows_creations = False
     token = await sites.london.token_by("auth/token/create", {"policies": ["default"]})
     await sites.london.ask("update", "cubbyhole/x", {"a": "1"}, token=token)
     assert sorted((await sites.listed()).values()) == ["write blocked", "write conflict"]
     await sites.unsent.apply("auth/token", force=True)
-    await sites.unsent.apply()
+    await sites.unsent.apply("cubbyhole", force=True)
     assert await sites.paris.ask("read", "cubbyhole/x", token=token) == {"a": "1"}
 
 
