@@ -181,7 +181,8 @@ async def _restore(world: World, site: Site) -> Site:
         await _delay_repair(world, site)
     await _repair_findings(world, site)
     for entry, worked in saved.items():
-        if await entry.works(site) != worked:
+        stays_revoked = worked and entry.kind == "certificate" and not world.should_work(entry)
+        if await entry.works(site) != worked and not stays_revoked:
             raise Violation(f"exactness: {entry} differs from the snapshot")
     await world.check(site, told={difference["path"] for difference in await _differences(world, site)})
     if world.chance(0.6):

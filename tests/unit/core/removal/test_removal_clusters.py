@@ -271,7 +271,7 @@ def test_repair_lists_a_removed_person_whom_a_restore_brought_back() -> None:
         snapshot = await save(site)
         ann = await start(site)
         await reach(site, ann, "complete")
-        await restore(site, snapshot)
+        await restore(site, snapshot, revive=True)
         assert f"revived identity/entity/id/{ann}" in await list_changes(site)
         await start(site)
         await reach(site, ann, "complete")
