@@ -162,7 +162,7 @@ class GrantIndex:
                     if verdict:
                         granting.append((members, verdict))
                         sources = tuple(source["policy"] for source in verdict["granted_by"])
-                        keys.append((profile, restriction and members[0][1], verdict["access"], sources))
+                        keys.append((profile, members[0][1] if restriction else None, verdict["access"], sources))
         if (found := self._accesses.get(key := frozenset(keys))) is None:
             found = self._accesses[key] = _to_access(granting)
         return found

@@ -122,7 +122,7 @@ def _suggest_period(review: _Data) -> list[str]:
 
 def _describe_status(secret: _Data) -> str:
     is_new = secret["new"] and secret["usage"] != "read"
-    return secret["usage"] + ", stale" * secret["stale"] + ", new" * is_new
+    return f"{secret['usage']}{', stale' * secret['stale']}{', new' * is_new}"
 
 
 def _count(items: Sequence[_Data]) -> str:

@@ -96,6 +96,8 @@ async def test_requests_and_queries_agree_on_every_extension_route(namespace: st
     assert len(cases) > 50
 
     async def check(case: Case, rules: list[str], *, is_allowed: bool) -> None:
+        if case.path == "sys/access-analysis/folder":  # its handler also requires the right to search
+            rules = [*rules, rule(f"{prefix}sys/audit-search")]
         token = await token_with(node, *rules)
         query = {"token": token, "paths": [prefix + case.path + "/" * (case.operation == "list")]}
         listed = (await node.ask("update", "sys/capabilities", query))["capabilities"]
