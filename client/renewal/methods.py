@@ -8,6 +8,7 @@ from pathlib import Path
 
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
+from holdfast.common.file_kinds import is_file
 from holdfast.common.passwords import without_final_newline
 from holdfast.common.text_files import decode_text
 
@@ -42,7 +43,7 @@ class CredentialFile:
         """Return the credential. Raises LocalError."""
         path = self._path
         try:
-            if self._content and path.is_fifo():  # it can be read only once
+            if self._content and not is_file(path):  # it was removed, or is a pipe, which can be read only once
                 return self._content
             content = self._trim(decode_text(path.read_bytes(), path, LocalError))
         except FileNotFoundError:
