@@ -150,7 +150,7 @@ def apply(
         _apply(app, [parameters])
         return
     preview = (_write if skipped else _read)(app, parameters | {"preview": True})
-    text = "\n\n".join(filter(None, [_list("to re-apply", preview["applied"]), skipped and _list("to skip", skipped)]))
+    text = _list("to re-apply", preview["applied"]) + (f"\n\n{_list('to skip', skipped)}" if skipped else "")
     if dry_run:
         app.show_data(
             _select_fields(preview), lambda: f"Dry run: nothing was changed.\n{text}\n\n{_describe_rest(preview)}"

@@ -35,7 +35,7 @@ class Judge:
     async def find_row(self, change: Change) -> dict[str, Any] | None:
         """Return a change's row, or None if the primary has the change."""
         plan = await self.plan(change, self._begin())
-        return plan and describe(change, plan, await load_decision(self._begin(), change))
+        return None if plan is None else describe(change, plan, await load_decision(self._begin(), change))
 
     async def count_remaining(self) -> int:
         """Return the number of rows that are neither applied nor decided."""
