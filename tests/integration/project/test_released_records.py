@@ -41,6 +41,7 @@ GATED: dict[str, str] = {
     "engines.pki.revocation.freshness:Heartbeat.has_default_limit": "`find_limit_s` checks the level",
     "core.identity.deleted_entities:DeletedEntity": "delete_entity compares the level",
     "core.identity.records:Entity.removed": "set only with a RemovedPerson",
+    "core.identity.mfa.factors:Factor.unconfirmed": "logins._enrol compares the level",
     "core.identity.removed_people:RemovedLogin": "only in a RemovedPerson",
     "core.identity.removed_people:RemovedPerson": "RemovalEngine._start and RemovalJob.turn compare the level",
     "core.identity.return_attempts:ReturnAttempt": "needs a RemovedPerson",
