@@ -61,8 +61,11 @@ def test_primary_works_and_gets_the_unsent_changes(
         level_8.node_with_hsm(folder, tmp_path / "primary", folder / "primary/data") as primary,
         level_8.node_with_hsm(folder, tmp_path / "former", folder / "former/data") as former,
     ):
+        level_8.check_stored(primary, facts)
         level_8.check_unsent_changes(former, primary, facts, folder / "former/keys.json")
-        level_8.check(primary, receiver, facts)
+        # The apply runs each removal again, which starts its counts anew.
+        stored = {path: data for path, data in facts["stored"].items() if "person-removal/status/" not in path}
+        level_8.check(primary, receiver, facts | {"stored": stored})
 
 
 @pytest.mark.exhaustive
