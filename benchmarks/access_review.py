@@ -168,7 +168,7 @@ def _measure(
         page_s.append(time.monotonic() - began)
         return page
 
-    read_ms = []
+    read_ms: list[float] = []
     began, cpu_before_s = time.monotonic(), cpu_s(pids) + exited_children_s(pids)
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(fetch_review, send, {"path": "secret", "start": start})
