@@ -5,6 +5,7 @@ A procedure is a generator. It yields a call, and receives its result or its err
 
 import copy
 from collections.abc import Awaitable, Callable, Generator, Mapping
+from contextlib import suppress
 from typing import Any
 
 from holdfast.client.calls import logical
@@ -12,7 +13,7 @@ from holdfast.client.calls.call import Call
 from holdfast.client.local_errors import ApprovalRequired, LocalError
 from holdfast.client.logical_response import LogicalResponse
 from holdfast.client.retry import Effect
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied
 from holdfast.proto.v1 import logical_pb2
 
 type Procedure[T] = Generator[Call[Any] | float, Any, T]
@@ -90,10 +91,17 @@ class HeldCalls:
 
     def send[T](self, call: Call[T], token: str) -> Procedure[T]:
         """Send a call. Raises ApprovalRequired if it is held. token: the client's, which alone can complete it."""
-        if self._reads and _is_read(call) and (response := (yield from self._continue(call, token))) is not None:
-            from holdfast.client.calls.kv_by_path import result_of
+        if self._reads and _is_read(call) and (key := _key(call, token)) in self._reads:
+            if not isinstance(call.request, logical_pb2.ExecuteRequest):
+                # Such a call is never filed itself. It succeeds if the policies no longer require approval.
+                with suppress(FailedPrecondition, PermissionDenied):
+                    result: T = yield call
+                    self._reads.pop(key, None)
+                    return result
+            if (response := (yield from self._continue(key))) is not None:
+                from holdfast.client.calls.kv_by_path import result_of
 
-            return result_of(call, response)
+                return result_of(call, response)
         try:
             return (yield from _send_or_file(call))
         except ApprovalRequired as held:
@@ -104,9 +112,8 @@ class HeldCalls:
                 known.is_new = False
             raise
 
-    def _continue(self, call: Call[Any], token: str) -> Procedure[LogicalResponse | None]:
+    def _continue(self, key: tuple[str, str, bytes]) -> Procedure[LogicalResponse | None]:
         """Return the response to a read's earlier request, or None if there is no such request any more."""
-        key = _key(call, token)
         if (held := self._reads.get(key)) is None:
             return None
         try:

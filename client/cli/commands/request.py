@@ -12,7 +12,7 @@ from holdfast.client.cli.app import App, pass_app
 from holdfast.client.cli.commands.logical import show_response
 from holdfast.client.cli.flags import field_option, yes_option
 from holdfast.client.cli.groups import SETTINGS, Command, Group
-from holdfast.client.cli.output.formats import pairs, table
+from holdfast.client.cli.output.formats import pairs, plain, table
 
 if TYPE_CHECKING:
     from holdfast.client.approvals import Approvals
@@ -159,7 +159,7 @@ def _connect(app: App) -> Iterator[Approvals]:
 def _name(person: Mapping[str, Any], entity_name: str) -> str:
     """Anyone may claim a readable name, so the entity's own follows it."""
     name = person.get("readable_name") or entity_name
-    label = name if name == entity_name else f"{name} ({entity_name})"
+    label = _one_line(name if name == entity_name else f"{name} ({entity_name})")
     return f"{label}, removed" if person.get("removed") else label
 
 
@@ -168,7 +168,12 @@ def _requester(status: Mapping[str, Any]) -> str:
 
 
 def _action(status: Mapping[str, Any]) -> str:
-    return f"{status['request_operation']} {status['request_path']}"
+    return f"{status['request_operation']} {_one_line(status['request_path'])}"
+
+
+def _one_line(value: object) -> str:
+    """A requester's text must not add lines, which could pass for other rows."""
+    return plain(value).replace("\n", "\\n").replace("\t", "\\t")
 
 
 def _format(status: Mapping[str, Any]) -> str:
@@ -192,7 +197,7 @@ def _format(status: Mapping[str, Any]) -> str:
         "Requested": status["creation_time"],
         "Expires": status["expire_time"],
     }
-    text = pairs({name: value for name, value in rows.items() if value})
+    text = pairs({name: _one_line(value) for name, value in rows.items() if value})
     return f"{text}\n\n{_format_changes(status['changes'])}" if "changes" in status else text
 
 
@@ -202,4 +207,5 @@ def _format_changes(changes: list[dict[str, Any]] | None) -> str:
     if not changes:
         return "No key would change."
     columns = [name for name in ("key", "change", "old", "new") if any(name in one for one in changes)]
-    return table([name.title() for name in columns], [[one.get(name, "") for name in columns] for one in changes])
+    rows = [[_one_line(one.get(name, "")) for name in columns] for one in changes]
+    return table([name.title() for name in columns], rows)

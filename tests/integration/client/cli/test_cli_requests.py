@@ -153,3 +153,21 @@ async def test_async_client_explains_and_completes_a_write(team: Team) -> None:
         assert (await bob.approvals.list())[request_id]["reason"] == "release"
         assert await bob.approvals.approve(request_id)
         assert ((await ada.approvals.complete(request_id, wait_s=60)).data or {})["version"] == 1
+
+
+def test_submitted_key_adds_no_line_to_a_review(team: Team) -> None:
+    with team.running.client(token=team.adas_token) as ada, pytest.raises(ApprovalRequired) as held:
+        ada.kv.put("lines", {"KEY\nApproved by    cy": "1\nOTHER    removed"}, mount=team.name)
+    lines = team.bob(f"request show -values {held.value.id}").splitlines()
+    assert not any(line.startswith(("Approved by", "OTHER")) for line in lines), lines
+
+
+def test_held_read_succeeds_once_it_needs_no_approval(team: Team) -> None:
+    with team.running.client(token=team.adas_token) as ada, team.running.client() as root:
+        root.kv.put("freed", {"KEY": "1"}, mount=team.name)
+        with pytest.raises(ApprovalRequired):
+            ada.kv.get("freed", mount=team.name)
+        path = f"sys/policies/acl/{team.name}-ada"
+        policy = (root.logical.read(path).data or {})["policy"]
+        root.logical.write(path, {"policy": f'{policy}\npath "{team.name}/data/freed" {{ capabilities = ["read"] }}'})
+        assert ada.kv.get("freed", mount=team.name).data == {"KEY": "1"}
