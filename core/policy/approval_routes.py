@@ -31,7 +31,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import PAGING, paced, read_page
-from holdfast.core.policy.approval_secrets import OUTDATED, find_submitted, list_changes
+from holdfast.core.policy.approval_secrets import OUTDATED, find_submitted, find_versions, list_changes
 from holdfast.core.policy.approvals import (
     Approval,
     Denial,
@@ -346,9 +346,8 @@ def _describe_parameters(waiting: PendingRequest, path: str) -> dict[str, Any]:
     names = set(parameters)
     if submitted is not None:
         names = names - {"data"} if is_versioned else set()
-    versions = parameters.get("versions") if is_versioned else None
     return {
         "keys": None if submitted is None else sorted(submitted),
         "parameters": sorted(names),
-        "versions": [str(one) for one in versions if str(one).isdecimal()] if isinstance(versions, list) else None,
+        "versions": find_versions(waiting.secret, parameters),
     }

@@ -5,6 +5,7 @@ not say what they saw, and those who use Vault's API are protected too.
 """
 
 import hashlib
+import sys
 from collections.abc import Mapping
 from typing import Any
 
@@ -12,11 +13,20 @@ import msgspec
 
 from holdfast.common import json_codec
 from holdfast.core.mounts.router import Route
-from holdfast.core.plugin import HandlerContext, Operation
+from holdfast.core.plugin import Base64, Field, HandlerContext, Integers, Object, Operation, Text
+from holdfast.core.plugin.fields import parse
+from holdfast.core.plugin.helpers.json_data import bytes_as_object, text_as_object
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 OUTDATED = "the secret has changed since this request was made, so it cannot run: the requester must send it again"
+
+_CONTENT: Mapping[str, Field] = {
+    "data": Object("", secret=True),
+    "text": Text("", default=None, bytes_max=sys.maxsize, secret=True),
+    "binary": Base64("", bytes_max=sys.maxsize, secret=True),
+}
+"""The forms in which KV version 2 accepts a secret."""
 
 
 class SecretState(msgspec.Struct, frozen=True, kw_only=True):
@@ -69,11 +79,33 @@ async def check_unchanged(
 
 
 def find_submitted(secret: SecretState | None, path: str, parameters: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    """Return the keys and values that a request to `path` submits for a secret, or None if it is another request."""
+    """Return the keys and values that a request to `path` submits for a secret, or None if it is another request.
+
+    It reads every form that the engine accepts, so that an approver sees what would be stored.
+    """
     if secret is None or path != secret.data_path:
         return None
-    submitted = parameters.get("data") if secret.is_versioned else parameters
-    return submitted if isinstance(submitted, dict) else {}
+    if not secret.is_versioned:
+        return parameters
+    try:
+        content = parse({name: parameters[name] for name in _CONTENT if name in parameters}, _CONTENT)
+        if content["binary"] is not None:
+            return bytes_as_object(content["binary"])
+        if content["text"] is not None:
+            return text_as_object(content["text"].encode())
+    except InvalidArgument, UnicodeEncodeError:  # the write would be rejected
+        return None
+    return content["data"] or {}
+
+
+def find_versions(secret: SecretState | None, parameters: Mapping[str, Any]) -> list[str] | None:
+    """Return the versions of a secret that a request selects, or None if it names none."""
+    if secret is None or not secret.is_versioned or (versions := parameters.get("versions")) is None:
+        return None
+    try:
+        return [str(number) for number in Integers("").read(versions, "versions")]
+    except InvalidArgument:
+        return None
 
 
 async def list_changes(

@@ -8,19 +8,16 @@ Azure).
 | bytes     | {value_base64: ...}                         | unchanged                                           |
 """
 
-import base64
 import binascii
 import enum
 from dataclasses import dataclass, field
 from typing import Any
 
-from holdfast.common.json_codec import loads, parse_object
+from holdfast.common.json_codec import loads
 from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.plugin import HandlerContext
-from holdfast.core.plugin.helpers.json_data import encode_data
+from holdfast.core.plugin.helpers.json_data import VALUE_BASE64, bytes_as_object, encode_data, text_as_object
 from holdfast.proto.errors import InvalidArgument
-
-VALUE, VALUE_BASE64 = "value", "value_base64"
 
 
 class Form(enum.StrEnum):
@@ -41,9 +38,9 @@ class Content:
     def as_object(self) -> dict[str, Any]:
         """Return the data as a JSON object. Raise ValueError if a stored object cannot be parsed."""
         if self.form is Form.BYTES:
-            return {VALUE_BASE64: base64.b64encode(self.stored).decode()}
+            return bytes_as_object(self.stored)
         if self.form is Form.TEXT:
-            return _parse_or_wrap(self.stored)
+            return text_as_object(self.stored)
         parsed: dict[str, Any] = loads(self.stored)
         return parsed
 
@@ -56,15 +53,6 @@ class Content:
             if not others:
                 return _decode_base64_or_keep(value) if name == VALUE_BASE64 else str(value)
         return self.stored.decode()
-
-
-def _parse_or_wrap(text: bytes) -> dict[str, Any]:
-    if text.lstrip().startswith(b"{"):
-        try:
-            return parse_object(text)
-        except InvalidArgument:  # for example, a duplicate key: treat it as an ordinary string
-            pass
-    return {VALUE: text.decode()}
 
 
 def _decode_base64_or_keep(value: str) -> str | bytes:

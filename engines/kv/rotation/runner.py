@@ -23,13 +23,14 @@ from holdfast.core.plugin.helpers.credentials import intents
 from holdfast.core.plugin.helpers.destination_turns import do_next_due
 from holdfast.core.plugin.helpers.due_index import due_at, review_due
 from holdfast.core.plugin.helpers.http_json import Server
+from holdfast.core.plugin.helpers.json_data import VALUE, VALUE_BASE64
 from holdfast.core.plugin.internal.replicas import read_without_retries
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, LoginRejected, NothingDone, Threads
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.attribution import ROTATION, with_actors
-from holdfast.engines.kv.contents import VALUE, VALUE_BASE64, Content, Form
+from holdfast.engines.kv.contents import Content, Form
 from holdfast.engines.kv.records import (
     decode_secret,
     prune,
