@@ -20,6 +20,7 @@ from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.side_effects import SideEffectContext
 from holdfast.core.policy.acl import Decision
+from holdfast.core.policy.conditions import Factor
 from holdfast.core.quotas.lease_counts import LeaseReservation
 from holdfast.core.request import Operation, Request, Response, SideEffect
 from holdfast.core.scheduling.worker_pool import Memo
@@ -132,6 +133,8 @@ class Admitted(Redacted, frozen=True):
     context: HandlerContext
     is_filtered: bool = False
     """A policy hides entries of the request's list."""
+    awaits: tuple[Factor, ...] = ()
+    """The approvals for which the request is stored instead of run."""
 
     @property
     def is_public(self) -> bool:

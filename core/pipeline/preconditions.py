@@ -16,6 +16,8 @@ from holdfast.common import json_codec
 from holdfast.core.pipeline.admission import Admission, record_caller
 from holdfast.core.pipeline.call import Admitted, Call, CallKind, HandOver
 from holdfast.core.pipeline.contexts import run_handler, view_of
+from holdfast.core.policy.approvals import PendingRequest
+from holdfast.core.policy.conditions import Factor
 from holdfast.core.policy.guard import NeedsAuthorization
 from holdfast.core.request import Operation, Precondition, Response
 from holdfast.proto.errors import (
@@ -61,7 +63,9 @@ async def check_precondition(admission: Admission, write: Admitted, expected: Pr
         if await exists(write.context, view_of(write.target.txn, write.route)):
             raise _already_exists()
         return
-    found = await _read_digest(admission, write, expected)
+    if (read := await _admit_read(admission, write, expected)) is None:
+        return
+    found = await _read_digest(write, read, expected)
     if found == expected.digest:
         return
     if not expected.digest:
@@ -74,8 +78,7 @@ def _already_exists() -> Conflict:
     return Conflict("the object already exists: choose another name, or edit it", details={DETAIL: "exists"})
 
 
-async def _read_digest(admission: Admission, write: Admitted, expected: Precondition) -> str:
-    read = await _admit_read(admission, write, expected)
+async def _read_digest(write: Admitted, read: Admitted, expected: Precondition) -> str:
     outcome: Response | HoldfastError
     try:
         outcome = await run_handler(read)
@@ -87,8 +90,12 @@ async def _read_digest(admission: Admission, write: Admitted, expected: Precondi
     return digest_of(outcome, expected.fields) if isinstance(outcome, Response) else ""
 
 
-async def _admit_read(admission: Admission, write: Admitted, expected: Precondition) -> Admitted:
-    """Route and authorize the read of a precondition, with the token and in the transaction of the write."""
+async def _admit_read(admission: Admission, write: Admitted, expected: Precondition) -> Admitted | None:
+    """Route and authorize the read of a precondition, with the token and in the transaction of the write.
+
+    A write's approval also covers a read of the same path that needs no other approval. Returns None for such a read
+    while the write is not yet approved: it must wait too, or a guess about the object would cost no approval.
+    """
     if write.is_public:
         raise uncheckable("the path takes no token")
     parent = write.target.call
@@ -102,14 +109,18 @@ async def _admit_read(admission: Admission, write: Admitted, expected: Precondit
         has_final_slash=False,
         precondition=None,
     )
-    call = Call(request, parent.deadline, parent.trail.another(request), CallKind.DELEGATED)
+    is_same_path = expected.path == parent.request.path
+    approval = parent.approval if is_same_path and isinstance(parent.approval, PendingRequest) else None
+    call = Call(request, parent.deadline, parent.trail.another(request), CallKind.DELEGATED, approval=approval)
     try:
         target = await admission.locate(call, write.target.txn)
         if not write.token.scope.contains(target.namespace_path.scope):
             raise uncheckable("the object is outside the token's namespace")
         record_caller(call, write.token)
         read = await admission.route(target, write.token)
-    except NeedsAuthorization:
+    except NeedsAuthorization as needs:
+        if is_same_path and not needs.proven.methods and _cover(write.awaits, needs.factors):
+            return None
         raise uncheckable("reading the object needs MFA or an approval") from None
     except PermissionDenied:
         raise uncheckable("the token may not read the object") from None
@@ -119,3 +130,10 @@ async def _admit_read(admission: Admission, write: Admitted, expected: Precondit
     if read.route.is_binary or spec.action or spec.calls_external or spec.delegates or (spec.writes and not spec.reads):
         raise uncheckable("reading the object does more than read the storage")
     return read
+
+
+def _cover(given: Sequence[Factor], needed: Sequence[Factor]) -> bool:
+    """Return whether approvals that satisfy the given factors also satisfy the needed ones."""
+    return all(
+        any(one.groups <= other.groups and one.approvals >= other.approvals for one in given) for other in needed
+    )

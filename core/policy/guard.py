@@ -39,11 +39,13 @@ class NeedsAuthorization(Exception):
     """The policies allow the request only after it passes MFA or is approved.
 
     proven: the MFA proof to attach to the request once its codes for the required methods have been verified.
+    factors: the approvals that it requires.
     """
 
-    def __init__(self, proven: MfaProof) -> None:
+    def __init__(self, proven: MfaProof, factors: Sequence[Factor]) -> None:
         super().__init__()
         self.proven = proven
+        self.factors = factors
 
 
 async def _no_op(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (a handler)
@@ -65,7 +67,7 @@ def check_authorization(
     """
     _, methods, approvals = _requirements(decisions, operation)
     if approval is None and (methods or approvals):
-        raise NeedsAuthorization(MfaProof(frozenset(methods)))
+        raise NeedsAuthorization(MfaProof(frozenset(methods)), approvals)
     if approval is not None and not approval.satisfies(approvals, methods):
         raise FailedPrecondition(
             "the policies have changed and now require additional MFA or approval: send the request again"
@@ -132,7 +134,8 @@ async def enforce_conditions(
         return msgspec.structs.replace(pending, warnings=(warning,))
 
     spec = dataclasses.replace(admitted.route.spec, handler=serve, writes=True, reads=False)
-    return msgspec.structs.replace(admitted, route=msgspec.structs.replace(admitted.route, spec=spec))
+    route = msgspec.structs.replace(admitted.route, spec=spec)
+    return msgspec.structs.replace(admitted, route=route, awaits=tuple(approvals))
 
 
 def _requirements(decisions: Sequence[Decision], operation: str) -> tuple[list[Conditions], list[str], list[Factor]]:

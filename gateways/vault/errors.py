@@ -13,7 +13,7 @@ from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.gateways.vault.internal_errors import failure_status
 from holdfast.gateways.vault.requests import WITH_BODY, WRITING
 from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND, VaultResponse, encoded
-from holdfast.gateways.vault.wrapping import TAKES_WRAPPING_TOKEN
+from holdfast.gateways.vault.wrapping import TAKES_WRAPPING_TOKEN, UNWRAP
 from holdfast.proto.errors import (
     LOGIN_METHOD,
     MOUNT_GONE,
@@ -72,7 +72,6 @@ _AUDIT_DEVICE = Routes("sys: audit/{device...}")
 _DEFAULT_POLICY = Routes("sys: policy/default policies/acl/default")
 _ROOT_POLICY = Routes("sys: policy/root policies/acl/root")
 _POLICIES = Routes("sys: policy/{name...} policies/acl/{name...}")
-_UNWRAP = Routes("sys: wrapping/unwrap")
 
 _CASES: Sequence[_Case] = (
     _Case(AlreadyInitialized, Routes("sys: init"), "Vault is already initialized"),
@@ -186,7 +185,7 @@ def _find_vault_phrase(error: HoldfastError, route: ResolvedRoute, *, writes: bo
     if isinstance(error, Unauthenticated):
         if LOGIN_METHOD in error.details:
             return _LOGINS.get(error.details[LOGIN_METHOD], ("", None))
-        if route in _UNWRAP:  # the wrapping token was sent as the request's token
+        if route in UNWRAP:  # the wrapping token was sent as the request's token
             return _NOT_WRAPPED, 400
         return "invalid token", None  # this phrase makes `vault agent` log in again
     if isinstance(error, NotFound) and error.details:

@@ -53,7 +53,7 @@ from holdfast.gateways.vault.requests import (
 from holdfast.gateways.vault.responses import VaultResponse, build_response, encoded, sort_keys
 from holdfast.gateways.vault.snapshots import SNAPSHOT_ENTRY, SNAPSHOT_PATHS, DownloadAborted, serve_snapshot
 from holdfast.gateways.vault.websocket import WebSocket
-from holdfast.gateways.vault.wrapping import with_wrapping_token
+from holdfast.gateways.vault.wrapping import UNWRAP, with_wrapping_token
 from holdfast.proto.errors import (
     NO_ROUTE,
     HoldfastError,
@@ -250,6 +250,7 @@ class VaultGateway:
             request = msgspec.structs.replace(
                 request, has_final_slash=parsed.has_final_slash, precondition=parsed.precondition
             )
+        read = await self._find_wrapped_read(parsed, call) if parsed.observed and parsed.operation.writes else request
         try:
             # The proxy's check waits for a leader itself. A retry could reach the deadline, which is a denial.
             if parsed.path in _UNCOUNTED or request.needs == CACHE_CHECK:
@@ -281,9 +282,15 @@ class VaultGateway:
         else:
             reply = _encode(response, parsed, call)
         if parsed.observed:
-            observe = partial(with_precondition, reply, request, unadapted)
+            observe = partial(with_precondition, reply, read, unadapted)
             return await json_worker.run_if(is_expensive(response), observe, parsed.observed)
         return reply
+
+    async def _find_wrapped_read(self, unwrapping: VaultRequest, call: Call) -> Request:
+        """Return the read whose response a request unwraps, without its parameters."""
+        token = unwrapping.data.get("token") or call.token
+        lookup = request_of(call, Operation.UPDATE, "sys/wrapping/lookup", {"token": token})
+        return request_of(call, Operation.READ, ((await self._elections.serve(lookup)).data or {})["creation_path"])
 
     async def _is_cacheable(self, parsed: VaultRequest, call: Call, response: Response) -> bool:
         if not proxy_cache.is_checkable(parsed, call, response):
@@ -340,7 +347,7 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, route: ResolvedR
         parsed = msgspec.structs.replace(parsed, is_java_revocation=True)
     if headers.get("approval") == "never":
         parsed = msgspec.structs.replace(parsed, never_waits=True)
-    if "observed" in headers and parsed.operation is Operation.READ:
+    if "observed" in headers and (parsed.operation is Operation.READ or route in UNWRAP):
         parsed = msgspec.structs.replace(parsed, observed=headers["observed"])
     if "precondition" in headers and parsed.operation.writes:
         parsed = msgspec.structs.replace(parsed, precondition=parse_precondition(headers["precondition"], parsed.path))

@@ -8,6 +8,7 @@ import base64
 
 import msgspec
 
+from holdfast.common.padded_base64 import decode_padded
 from holdfast.core.pipeline.preconditions import digest_of
 from holdfast.core.request import Precondition, Request, Response
 from holdfast.gateways.vault.responses import VaultResponse
@@ -22,7 +23,7 @@ def parse_precondition(header: str, path: str) -> Precondition:
     if header == _ABSENT:
         return Precondition(path=path)
     try:
-        return msgspec.json.decode(base64.b64decode(header, validate=True), type=Precondition)
+        return msgspec.json.decode(decode_padded(header), type=Precondition)
     except ValueError, RecursionError, msgspec.DecodeError:
         raise InvalidArgument(
             f"X-Holdfast-Precondition must be `{_ABSENT}`, or the value that a read with X-Holdfast-Observe returned",
@@ -33,7 +34,7 @@ def parse_precondition(header: str, path: str) -> Precondition:
 def with_precondition(reply: VaultResponse, read: Request, response: Response, observed: str) -> VaultResponse:
     """Add the precondition that a read's response still holds. observed: the fields that count, separated by commas.
 
-    A read that needed an MFA code or an approval gets none, because a write could not repeat it.
+    A read that needed an MFA code gets none, because a write could not repeat it.
     """
     fields = () if observed == _ALL_FIELDS else tuple(name.strip() for name in observed.split(","))
     if read.mfa or not (digest := digest_of(response, fields)):

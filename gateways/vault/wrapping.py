@@ -10,6 +10,7 @@ from holdfast.gateways.common.call import Call
 from holdfast.gateways.vault.requests import VaultRequest
 
 TAKES_WRAPPING_TOKEN = Routes("sys: wrapping/lookup wrapping/rewrap wrapping/unwrap")
+UNWRAP = Routes("sys: wrapping/unwrap")
 _LOOKUP = Routes("sys: wrapping/lookup")
 _NAMES_TOKEN = Routes("auth/token: lookup revoke revoke-orphan")
 

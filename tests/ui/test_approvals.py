@@ -18,11 +18,13 @@ class Team:
         self.name = name = f"held{uuid.uuid4().hex[:8]}"
         api.write(f"sys/mounts/{name}", {"type": "kv", "options": {"version": "2"}})
         api.write(f"{name}/data/db", {"data": {"pin": "1357", "host": "db"}})
+        api.write(f"sys/mounts/{name}-v1", {"type": "kv", "options": {"version": "1"}})
+        api.write(f"{name}-v1/db", {"pin": "1357"})
         api.write(f"sys/auth/{name}", {"type": "userpass"})
         group = f'control_group = {{ factor "f" {{ identity {{ group_names = ["{name}"] approvals = 1 }} }} }}'
         held = f'{{ capabilities = ["read", "update"] {group} }}'
         policies = {
-            "ada": f'path "{name}/*" {held}\npath "auth/{name}/users/*" {held}',
+            "ada": f'path "{name}/*" {held}\npath "{name}-v1/*" {held}\npath "auth/{name}/users/*" {held}',
             "bob": f'path "{name}/*" {{ capabilities = ["read"] }}\n'
             'path "sys/control-group/*" { capabilities = ["update", "list"] }',
         }
@@ -79,6 +81,45 @@ def test_generated_page_opens_after_approval(ui: Ui, team: Team) -> None:
     ui.click("Continue")
     ui.expect_text(f"{team.name}-bob")
     assert team.list_ids() == []
+
+
+def get_approval(ui: Ui, team: Team, operation: str) -> None:
+    """Go through the dialog, for the only request that there is."""
+    ui.expect_text("They see your name")
+    ui.click("Request approval")
+    ui.expect_text("has not run yet")
+    [accessor] = team.list_ids()
+    assert team.api.write("sys/control-group/request", {"accessor": accessor})["request_operation"] == operation
+    team.approve()
+    ui.click("Continue")
+
+
+@pytest.mark.parametrize("mount", ["{}", "{}-v1"])
+def test_saving_a_secret_makes_one_request(ui: Ui, api: Api, team: Team, mount: str) -> None:
+    mount = mount.format(team.name)
+    page = ui.open(f"/secrets/{mount}/db", token=team.ada, node=ui.running.cluster.nodes[1])
+    ui.click("Edit")
+    get_approval(ui, team, "read")
+    page.get_by_label("Value of pin", exact=True).fill("2468")
+    ui.click("Save")
+    get_approval(ui, team, "update")
+    ui.expect_text(f"Saved {mount}/db")
+    assert "2468" in str(api.read(f"{mount}/db" if mount.endswith("-v1") else f"{mount}/data/db"))
+    assert team.list_ids() == []
+
+
+def test_saving_a_form_makes_one_request_and_overwrites_nothing(ui: Ui, api: Api, team: Team) -> None:
+    path = f"auth/{team.name}/users/eve"
+    api.write(path, {"password": "a-long-password", "token_bound_cidrs": ["10.0.0.0/8"]})
+    page = ui.open(f"/auth-methods/{team.name}?item=eve&action=edit", token=team.ada)
+    ui.click("Request approval")
+    get_approval(ui, team, "read")
+    page.get_by_label(re.compile("^(token )?bound CIDRs", re.IGNORECASE)).fill("10.1.0.0/16")
+    api.write(path, {"token_bound_cidrs": ["10.2.0.0/16"]})
+    ui.click("Save")
+    get_approval(ui, team, "update")
+    ui.expect_text("the object was changed after it was read")
+    assert api.read(path)["token_bound_cidrs"] == ["10.2.0.0/16"]
 
 
 def test_write_is_reviewed_by_name_and_completed_by_its_requester(ui: Ui, api: Api, team: Team) -> None:

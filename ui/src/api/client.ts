@@ -9,6 +9,7 @@ import { approvedLoads, keyOf, type RequestStatus, waitingRequests } from "./hel
 const TIMEOUT_MS = 60_000;
 
 const WRAP_TTL = "X-Vault-Wrap-TTL";
+export const OBSERVE = "X-Holdfast-Observe";
 
 const CLIENT_ID = [...crypto.getRandomValues(new Uint8Array(16))]
   .map((byte) => byte.toString(16).padStart(2, "0"))
@@ -79,7 +80,7 @@ export interface Options {
   /** Return a response that is not a JSON object as a `FileBody`, instead of throwing. */
   acceptsFile?: boolean;
   /** Receives a successful response even if the session has ended or the namespace has changed meanwhile. */
-  onResponse?: (body: JsonObject, headers: Headers) => void;
+  onResponse?: (body: JsonObject, headers: Headers, wasHeld?: boolean) => void;
 }
 
 export class FileBody {
@@ -213,14 +214,17 @@ async function requestWithApproval<T>(method: string, path: string, options: Opt
   const loaded = approvedLoads.size ? approvedLoads.get(key()) : undefined;
   if (loaded && (options.signal || loaded.isFresh)) {
     loaded.isFresh = false;
+    options.onResponse?.(loaded.body, loaded.headers, true);
     return loaded.body as T;
   }
   if (method !== "GET" && !options.signal) approvedLoads.clear();
 
-  const { namespace, onResponse } = options;
+  const { namespace } = options;
   const obtain = async () => {
-    const body = await request(method, path, { ...options, signal: undefined });
-    approvedLoads.set(key(), { body, isFresh: true });
+    let headers = new Headers();
+    const onResponse = (_: JsonObject, received: Headers) => (headers = received);
+    const body = await request<JsonObject>(method, path, { ...options, signal: undefined, onResponse });
+    approvedLoads.set(key(), { body, headers, isFresh: true });
   };
   const refusal = () => new ApprovalRequired(path, obtain);
   let wrapInfo = waitingRequests.size && mayPrompt(options) ? waitingRequests.get(key()) : undefined;
@@ -233,13 +237,20 @@ async function requestWithApproval<T>(method: string, path: string, options: Opt
   if (!mayPrompt(options)) throw refusal();
 
   const { token, accessor } = wrapInfo;
-  const ttl = options.headers?.[WRAP_TTL];
-  const headers = ttl ? { [WRAP_TTL]: ttl } : undefined;
+  const headers = headersForUnwrapping(options);
+  const onResponse = (body: JsonObject, received: Headers) => options.onResponse?.(body, received, true);
   const unwrap = () =>
     requestOnce<T>("POST", "sys/wrapping/unwrap", { body: { token }, namespace, headers, onResponse });
   const body = await askUser({ kind: "approval", accessor, namespace }, path, unwrap, refusal());
   waitingRequests.delete(key());
   return body;
+}
+
+/** Return the headers that concern the response. A precondition from unwrapping lacks the read's parameters. */
+function headersForUnwrapping({ headers = {}, query = {} }: Options): Record<string, string> {
+  const hasParameters = Object.values(query).some((value) => value !== undefined && value !== "");
+  const names = hasParameters ? [WRAP_TTL] : [WRAP_TTL, OBSERVE];
+  return Object.fromEntries(Object.entries(headers).filter(([name]) => names.includes(name)));
 }
 
 /** Send a request. If it needs approval, the approvers get it only after the user has confirmed that. */
@@ -258,8 +269,9 @@ async function requestOrFile<T extends Partial<Envelope<unknown>>>(
   if (!mayPrompt(options)) throw refusal();
   const reason = await askUser({ kind: "reason" }, path, async (text) => text, refusal());
   const body = await requestWithMfa<T>(method, path, options);
-  const accessor = heldIn(body, path, options)?.accessor;
-  if (accessor && reason) await requestOwn("reason", { accessor, reason }, options);
+  const wrapInfo = heldIn(body, path, options);
+  if (wrapInfo) waitingRequests.set(keyOf(method, path, options), wrapInfo); // also if the reason gets lost
+  if (wrapInfo && reason) await requestOwn("reason", { accessor: wrapInfo.accessor, reason }, options);
   return body;
 }
 

@@ -1,7 +1,7 @@
 /** What this tab remembers of requests that need approval, so that one action makes one request. */
 import { currentLocation } from "../app/router";
 import { session } from "../app/session";
-import { stringifyJson } from "../lib/json";
+import { type JsonObject, stringifyJson } from "../lib/json";
 import type { Options, WrapInfo } from "./client";
 
 export interface Factor {
@@ -41,7 +41,7 @@ export interface RequestStatus {
 export const waitingRequests = new Map<string, WrapInfo>();
 
 /** The approved responses that the current page loads, by `keyOf`. An action may use one only if it is `isFresh`. */
-export const approvedLoads = new Map<string, { body: unknown; isFresh: boolean }>();
+export const approvedLoads = new Map<string, { body: JsonObject; headers: Headers; isFresh: boolean }>();
 
 /** Identifies a request with its parameters. No two uploads are the same. */
 export function keyOf(method: string, path: string, { namespace, query, headers, body }: Options): string {

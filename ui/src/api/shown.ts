@@ -4,7 +4,7 @@
  */
 import { useState } from "preact/hooks";
 import { type JsonObject, stringifyJson } from "../lib/json";
-import { api, detailsOf, isDenied, isNotFound, needsChallenge, type Options } from "./client";
+import { api, detailsOf, isDenied, isNotFound, needsChallenge, OBSERVE, type Options } from "./client";
 
 const PRECONDITION = "X-Holdfast-Precondition";
 
@@ -33,6 +33,8 @@ interface Observation extends ObserveOptions {
   path: string;
   /** Null if the server cannot repeat the read. */
   precondition: string | null;
+  /** The read needed approval. The server then repeats it only for a write that needs the same. */
+  wasHeld?: boolean;
 }
 
 const observations = new WeakMap<object, Observation>();
@@ -46,8 +48,9 @@ export async function observe<T = JsonObject>(
   const data = await api.read<T>(path, {
     query,
     signal,
-    headers: { "X-Holdfast-Observe": fields?.join(",") || "*" },
-    onResponse: (_, headers) => {
+    headers: { [OBSERVE]: fields?.join(",") || "*" },
+    onResponse: (_, headers, wasHeld) => {
+      observation.wasHeld = wasHeld;
       observation.precondition = headers.get(PRECONDITION);
     },
   });
@@ -77,8 +80,11 @@ function observeAgain<T extends object>(shown: T): Promise<T | null> {
   return observeOrNull<T>(path, { fields, query });
 }
 
-/** Return whether the server can repeat the read. Otherwise `ifUnchanged` does, and may prompt the user again. */
-export const isCheckable = (shown: object): boolean => observationOf(shown).precondition !== null;
+/** Return whether the server can repeat the read with any write. Otherwise `ifUnchanged` may prompt the user again. */
+export function isCheckable(shown: object): boolean {
+  const { precondition, wasHeld } = observationOf(shown);
+  return precondition !== null && !wasHeld;
+}
 
 /** Return the names of the fields that count and differ between a result of `observe` and a later one. */
 function differingFields(shown: object, current: object): string[] {

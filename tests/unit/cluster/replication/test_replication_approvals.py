@@ -12,7 +12,14 @@ from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication import wire
 from holdfast.engines.pki import PkiEngine
-from holdfast.proto.errors import InvalidArgument, NotFound, OutcomeUnknown, PermissionDenied, Unavailable
+from holdfast.proto.errors import (
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+    OutcomeUnknown,
+    PermissionDenied,
+    Unavailable,
+)
 
 UNWRAP = "sys/wrapping/unwrap"
 
@@ -84,6 +91,18 @@ async def test_undelivered_write_keeps_its_approval() -> None:
             await secondary.ask("update", UNWRAP, token=token)
         secondary.reconnect(primary)
         assert (await secondary.ask("update", UNWRAP, token=token))["version"] == 1
+
+
+@virtual
+async def test_approved_write_fails_after_a_change_that_the_secondary_has_not_received() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        token = await approve_write(secondary, "secret/data/db", {"data": SECRET})
+        secondary.disconnect(primary)
+        await primary.ask("update", "secret/data/db", {"data": {"password": "newer"}})
+        secondary.reconnect(primary)
+        with pytest.raises((FailedPrecondition, InvalidArgument), match="has changed"):
+            await secondary.ask("update", UNWRAP, {"token": token})
+        assert (await primary.ask("read", "secret/data/db"))["data"] == {"password": "newer"}
 
 
 @virtual

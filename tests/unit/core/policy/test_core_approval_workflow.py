@@ -1,13 +1,15 @@
 """Reasons, denials, completion, and what an approver sees of a held write."""
 
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
 from support.node.approvers import SECRET, People, control_group, people, rule
 from support.node.feature_levels import set_level
 
-from holdfast.core.request import Precondition
-from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.core.pipeline.preconditions import digest_of
+from holdfast.core.request import Precondition, Response
+from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated
 from holdfast.storage.feature_level import FeatureLevel
 
 EVERYTHING = '"read", "create", "update", "patch", "delete"'
@@ -173,3 +175,76 @@ async def test_precondition_waits_with_its_request() -> None:
     await them.node.ask("update", path, {"password": "y"})
     with pytest.raises(Conflict, match="already exists"):
         await call(them, "ada", "own/complete", held["accessor"])
+
+
+@pytest.mark.parametrize(
+    ("operation", "data"),
+    [
+        ("update", {"data": [{"password": "new"}, {"user": "u"}]}),
+        ("patch", {"data": [{"password": "new"}]}),
+        ("update", {"text": '{"password": "new"}'}),
+        ("update", {"text": "plain"}),
+        ("update", {"binary": "AAEC\n"}),
+    ],
+)
+async def test_approver_sees_what_is_stored_in_every_form(operation: str, data: dict[str, Any]) -> None:
+    them = await team()
+    accessor = await hold(them, operation, **data)
+    status = await call(them, "bob", "request", accessor, values=True)
+    await them.approve("bob", accessor)
+    await call(them, "ada", "own/complete", accessor)
+    stored = (await them.node.ask("read", "secret/data/db"))["data"]
+    assert {one["key"]: one["new"] for one in status["changes"] if "new" in one} == stored
+    assert status["keys"] == sorted(stored)
+
+
+@pytest.mark.parametrize("versions", ["1, 2", [1, "2"]])
+async def test_approver_sees_the_versions_in_every_form(versions: object) -> None:
+    them = await team()
+    accessor = await hold(them, "update", "secret/destroy/db", versions=versions)
+    assert (await call(them, "cid", "request", accessor))["versions"] == ["1", "2"]
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+async def test_approved_write_fails_after_its_secret_was_deleted(*, is_recreated: bool) -> None:
+    them = await team()
+    accessor = await hold(them)
+    await them.approve("bob", accessor)
+    await them.node.ask("delete", "secret/metadata/db")
+    if is_recreated:
+        await them.node.ask("update", "secret/data/db", {"data": SECRET})
+    with pytest.raises(FailedPrecondition, match="has changed"):
+        await call(them, "ada", "own/complete", accessor)
+
+
+@pytest.mark.parametrize("removed", ["ada", "bob"])
+async def test_request_cannot_run_after_a_party_was_removed(removed: str) -> None:
+    them = await team()
+    held = await them.waiting("ada", "update", "secret/data/db", {"data": {"password": "new"}})
+    await them.approve("bob", held["accessor"])
+    await them.node.ask("update", "sys/person-removal/start", {"person": them.entities[removed]})
+    with pytest.raises((FailedPrecondition, PermissionDenied, Unauthenticated)):
+        await them.ask("dan", "update", "sys/wrapping/unwrap", {"token": held["token"]})
+    assert (await them.node.ask("read", "secret/data/db"))["data"] == SECRET
+
+
+@pytest.mark.parametrize("password", [SECRET["password"], "a wrong guess"])
+async def test_precondition_whose_read_needs_approval_is_checked_only_with_the_approved_write(password: str) -> None:
+    them = await team()
+    digest = digest_of(Response(data={"password": password}), ())
+    seen = Precondition(path="plain/db", digest=digest)
+    with pytest.raises(FailedPrecondition, match="needs MFA or an approval"):
+        await them.ask("ada", "update", "plain/other", {"a": "1"}, precondition=seen)
+    accessor = (await them.waiting("ada", "update", "plain/db", {"a": "1"}, precondition=seen))["accessor"]
+    await them.approve("bob", accessor)
+    with nullcontext() if password == SECRET["password"] else pytest.raises(Conflict, match="was changed"):
+        await call(them, "ada", "own/complete", accessor)
+
+
+@pytest.mark.parametrize("for_write", ["", control_group(more='controlled_capabilities = ["update"]')])
+async def test_write_does_not_check_a_precondition_whose_read_needs_more_approvals(for_write: str) -> None:
+    them = await team()
+    for_read = control_group(2, 'controlled_capabilities = ["read"]')
+    await them.policy("ada", "\n".join(rule(one, "plain/*", EVERYTHING) for one in (for_read, for_write)))
+    with pytest.raises(FailedPrecondition, match="needs MFA or an approval"):
+        await them.ask("ada", "update", "plain/db", {"a": "1"}, precondition=Precondition(path="plain/db", digest="0"))
