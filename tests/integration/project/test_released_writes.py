@@ -18,6 +18,18 @@ EXEMPT: dict[Parameter, str] = {
         "it only grants, and its separate record holds the hash of the text, so it lapses if the release changes that"
     )
     for mount in ("policies/acl", "policy")
+} | {
+    Parameter(f"sys/{route}", name): "it selects what one request does or shows, and is not stored"
+    for route, names in {
+        "access-analysis/path": ["person"],
+        "audit-search": ["person"],
+        "why-denied": ["person"],
+        "control-group/request": ["changes", "values"],
+        "replication/dr/unsent": ["confirm", "ids", "skip"],
+        "storage/raft/snapshot": ["revive"],
+        "storage/raft/snapshot-force": ["revive"],
+    }.items()
+    for name in names
 }
 """The new parameters that are not rejected below a feature level, each with the reason why that is safe.
 
