@@ -1,5 +1,6 @@
 """Batches that are kept in memory on top of the stored state, to see their effect without committing them."""
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -19,6 +20,8 @@ class Overlay:
     def __init__(self) -> None:
         self._records: dict[bytes, Record | None] = {}
         self._segments: dict[bytes, set[bytes]] = defaultdict(set)
+        self._sorted: dict[bytes, list[bytes]] = {}
+        """The `_segments` of each prefix that was listed since it last got another."""
         self._folders: set[bytes] = set()
 
     def apply(self, batch: Batch) -> None:
@@ -38,23 +41,41 @@ class Overlay:
 
     async def children(self, stored: Reader, prefix: bytes, after: bytes, limit: int) -> list[Child]:
         """Return up to `limit` children of a physical key."""
-        changed = {segment for segment in self._segments.get(prefix, ()) if segment > after}
-        page = await stored.children(prefix, after, limit + len(changed))
-        listed = {segment: (has_record, has_children) for segment, has_record, has_children in page}
-        for segment in changed:
-            key = prefix + segment
-            has_record, has_children = listed.get(segment, (False, False))
-            if key in self._records:
-                has_record = self._records[key] is not None
-            listed[segment] = has_record, has_children or key in self._folders
-        return [(segment, *listed[segment]) for segment in sorted(listed) if any(listed[segment])][:limit]
+        found: list[Child] = []
+        while len(found) < limit:
+            page = await stored.children(prefix, after, limit)
+            changed = self._list_changed(prefix, after, limit)
+            listed = {segment: (has_record, has_children) for segment, has_record, has_children in page}
+            segments = sorted({*listed, *changed})[:limit]  # both lists are complete up to the last of these
+            for segment in segments:
+                key = prefix + segment
+                has_record, has_children = listed.get(segment, (False, False))
+                if key in self._records:
+                    has_record = self._records[key] is not None
+                has_children = has_children or key in self._folders
+                if has_record or has_children:
+                    found.append((segment, has_record, has_children))
+            if len(segments) < limit:
+                break
+            after = segments[-1]
+        return found[:limit]
+
+    def _list_changed(self, prefix: bytes, after: bytes, limit: int) -> list[bytes]:
+        if prefix not in self._segments:
+            return []
+        if prefix not in self._sorted:
+            self._sorted[prefix] = sorted(self._segments[prefix])
+        start = bisect_right(self._sorted[prefix], after)
+        return self._sorted[prefix][start : start + limit]
 
     def _set(self, key: bytes, record: Record | None) -> None:
         self._records[key] = record
         offset = 1  # after the key's class
         while offset < len(key):
             segment = segment_at(key, offset)
-            self._segments[key[:offset]].add(segment)
+            if segment not in (segments := self._segments[key[:offset]]):
+                segments.add(segment)
+                self._sorted.pop(key[:offset], None)
             if record is not None:
                 self._folders.add(key[:offset])
             offset += len(segment)
