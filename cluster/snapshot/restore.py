@@ -71,8 +71,8 @@ _UNKNOWN_ENDINGS = (
 _UNRELATED = _UNKNOWN_ENDINGS.format(which="of", reason="it is new, or its data has other keys")
 _DAMAGED = _UNKNOWN_ENDINGS.format(which="all", reason="a part of its data could not be compared")
 _UNDECIDED = (
-    "Some credentials that had ended work in the snapshot ({count:,}). They ended with a whole mount or"
-    " namespace, or the snapshot may be the later state: decide with `holdfast operator raft snapshot repair`."
+    "The snapshot has credentials that the replaced data rejects ({count:,}). They were either revoked, or issued in a"
+    " history that this cluster never had, so they work: review them with `holdfast operator raft snapshot repair`."
 )
 
 _log = structlog.stdlib.get_logger(__name__)

@@ -21,7 +21,11 @@ async def repeat_removal(replaced: Transaction, snapshot: Transaction, key: str)
     if removal is None or (known is not None and (known.run == removal.run or known.time > removal.time)):
         return None
     scope = await find_scope(snapshot, removal.namespace_id)
-    person = None if scope is None else await load_person(replaced, scope, removal.entity_id)
+    # A deleted namespace cannot show that the person had returned, so they stay out.
+    is_deleted = await find_scope(replaced, removal.namespace_id) is None
+    person = (
+        None if scope is None else await load_person(snapshot if is_deleted else replaced, scope, removal.entity_id)
+    )
     if scope is None or person is None:
         return None
     entity_ids = (removal.entity_id, *removal.merged_ids)
@@ -35,7 +39,7 @@ async def repeat_removal(replaced: Transaction, snapshot: Transaction, key: str)
     if removed is not None:  # it rejects their logins even if the snapshot has no entity
         await removed_people.add(identities, removed)
         records.save_removal(snapshot, removal)
-    elif removal.is_recorded or not person.entity.disabled:
+    elif not is_deleted and (removal.is_recorded or not person.entity.disabled):
         return None
     is_shut_out = removed is not None
     for entity_id in entity_ids:  # the snapshot may predate their merge

@@ -1,6 +1,7 @@
-"""Revokes the tokens that a snapshot revives (`core/recovery/restore/DESIGN.md`)."""
+"""Revokes the tokens that a snapshot revives, and keeps their renewals (`core/recovery/restore/DESIGN.md`)."""
 
 from collections.abc import AsyncIterator, Collection
+from datetime import datetime
 
 import msgspec
 
@@ -61,6 +62,19 @@ async def _authorizes_caller(merge: Merge, spared: Collection[str]) -> bool:
         entry = await store.entry_at(merge.serving, token_hash)
         token_hash = "" if entry is None or entry.orphan or token_hash in spared else entry.parent
     return bool(token_hash)
+
+
+async def keep_renewal(replaced: StorageView, snapshot: StorageView, token_hash: str, now: datetime) -> None:
+    """Give a token of the snapshot its later term, and detach it from an expired ancestor that it has outlived."""
+    later = await store.entry_at(replaced, token_hash)
+    entry = None if later is None else await store.entry_at(snapshot, token_hash)
+    if later is None or entry is None or later.accessor != entry.accessor:  # a custom ID can be used again
+        return
+    if later.renewed is not None and later.renewed > (entry.renewed or entry.created):
+        renewed = msgspec.structs.replace(entry, renewed=later.renewed, ttl_s=later.ttl_s)
+        store.store(snapshot, store.AuthenticatedToken(token_hash, entry), renewed)
+    if later.orphan and any(ancestor.ended(now) for ancestor in await store.load_ancestors(snapshot, entry)):
+        await _detach(snapshot, token_hash)
 
 
 async def list_auth_methods(view: StorageView, token_hash: str) -> set[str]:

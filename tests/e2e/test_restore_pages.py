@@ -85,7 +85,8 @@ def test_recipe_keeps_only_the_removals_that_the_operator_chooses(running: Runni
             shell.run(find_block(RECIPE, "-keep-restored"))
         decrypts = {mount: works(root, f"{mount}/decrypt/k", ciphertext=text) for mount, text in ciphertexts.items()}
         assert decrypts == {"team/transit": True, "leaked": False}
-        assert works(root, "auth/token/lookup", token=token)
+        assert not works(root, "auth/token/lookup", token=token)
+        assert works(root, "auth/staff/login/bob", password="secret")
 
 
 @pytest.mark.exhaustive

@@ -45,14 +45,14 @@ _ACTIONS = {
 _DISMISS_QUESTION = "Their newer passwords and keys are discarded. Dismiss these findings?"
 _REPAIR_QUESTION = "Applications that use what is revoked or retired lose access. Repair these findings?"
 _KEEP_QUESTION = (
-    "{path} had been removed as a whole. Keep it? With yes, all its keys, credentials and users keep working, even"
-    " those that were revoked or deleted before its removal. With no, its keys, tokens and secret IDs are retired, but"
+    "{path} had been removed as a whole. Keep it? With yes, all that the restore revived in it keeps working, even"
+    " what had been deleted before its removal. With no, its keys and any revived credentials are retired, but"
     " its users can log in until you remove it again. Type yes or no: "
 )
 _RETIRES_REMOVAL = (
-    "{path} had been removed as a whole, so its keys, tokens and secret IDs are retired. Its users can log in until you"
-    " remove it again. If you need it, restore the snapshot again, and first run the command with -keep-restored"
-    " -prefix={path}"
+    "{path} had been removed as a whole, so its keys and any revived credentials are retired. Its users can log in"
+    " until you remove it again. If you need it, restore the snapshot again, and first run the command with"
+    " -keep-restored -prefix={path}"
 )
 
 

@@ -115,6 +115,8 @@ class Comparison:
         with self._tolerating_errors():
             await self._keep_people_out()
         with self._tolerating_errors():
+            await self.amended.keep_renewals(self._replaced, self._now, self._tolerating_errors)
+        with self._tolerating_errors():
             self._restored_mounts = {mount.prefix: mount async for mount in _mounts(self._snapshot())}
             with self._tolerating_errors():
                 async for mount in self._removed_mounts(self._snapshot()):

@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from functools import cached_property
 
 import msgspec
 
@@ -96,8 +95,6 @@ class DifferenceSearch:
     """The open differences of the replaced state, by mount prefix and rule."""
     _deletions: dict[tuple[str, str], list[tuple[Difference, ChangedObject]]] = field(init=False)
     """Likewise, the deletions that a repair has repeated by disabling the object."""
-    _removed_paths: tuple[str, ...] = field(init=False)
-    """The snapshot's mounts and namespaces that the replaced state lacks."""
 
     async def list_outdated(self) -> list[str]:
         """Return the paths of the snapshot's own differences. The replaced state has those that are still open."""
@@ -110,12 +107,9 @@ class DifferenceSearch:
         """Compare every mount that either state, or an open difference, has."""
         self._earlier = defaultdict(list)
         self._deletions = defaultdict(list)
-        paths: list[dict[str, str]] = []
         for state in (self.replaced, self.snapshot):
-            scopes = list((await stored_namespaces(state.begin())).scopes())
-            paths.append({one.uuid: one.path for one in scopes} | {one.uuid: one.path for one in state.mounts.values()})
+            scopes = (await stored_namespaces(state.begin())).scopes()
             state.mounts |= {mount.prefix: mount for scope in scopes for mount in core_stores(scope)}
-        self._removed_paths = tuple(path for uuid, path in paths[1].items() if uuid not in paths[0])
         async for digest in scan_tree(self.replaced.begin(), f"{PREFIX}/{DIFFERENCES}"):
             with self.tolerating_errors():
                 await self._load_earlier(digest)
@@ -247,12 +241,11 @@ class DifferenceSearch:
         return False  # type: ignore[unreachable]  # an error was tolerated
 
     async def _revoke(self, rule: MergeRule, difference: Difference, changed: ChangedObject) -> bool:
-        """Repeat a revocation in the snapshot. What ended with a whole mount or namespace is left to the operator."""
+        """Repeat a revocation in the snapshot, unless that may be the later state."""
         path = difference.mount.path + difference.path
         if self.amended is None or rule.kind not in KEPT_KINDS or self.snapshot.prefix_of(difference.mount) is None:
             return False
-        methods = await difference.list_auth_methods(self.snapshot.begin()) if self._has_removed_method else set()
-        if difference.is_unordered or path.startswith(self._removed_paths) or methods - self.replaced.uuids:
+        if difference.is_unordered:
             self.amended.undecided_count += 1
             return False
         plan = await self._plan(self.snapshot, rule, difference, changed, Step.RETIRE)
@@ -310,10 +303,6 @@ class DifferenceSearch:
             return False
         if (await revoked_prefixes.load(self.replaced.draft(mount).view)).prefixes:
             return True
-        return self._has_removed_method
-
-    @cached_property
-    def _has_removed_method(self) -> bool:
         removed = self.snapshot.mounts.keys() - self.replaced.mounts.keys()
         return any(self.snapshot.mounts[prefix].kind is Kind.AUTH for prefix in removed)
 

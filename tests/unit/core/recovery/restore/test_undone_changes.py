@@ -242,11 +242,14 @@ def test_differences_name_the_removal_that_ended_them() -> None:
         for path in ("team/sys/namespaces/inner", "sys/namespaces/team", "sys/auth/people"):
             await delete(site, path)
             await asyncio.sleep(30)
-        assert "work in the snapshot (2)" in (await restore(site, snapshot))["warnings"][0]
+        assert (await restore(site, snapshot))["kept_count"] == 3
+        assert [one["kind"] for one in (await read(site, REPAIR))["differences"]] == ["key"]
+        await restore(site, snapshot, revive=True)
         page = await read(site, REPAIR)
         assert {change["removed_with"] for change in page["changes"]} - {""} == {"team/", "auth/people/"}
         assert sorted((one["kind"], one["removed_with"]) for one in page["differences"]) == [
             ("key", "team/"),
+            ("token", ""),
             ("token", "auth/people/"),
             ("token", "auth/people/"),
         ]
