@@ -324,6 +324,9 @@ def from_wire(
 LOGIN_METHOD = "refused_by"
 """The detail that holds the auth method's type when Unauthenticated refers to a login, not to a token."""
 
+NO_LOCKOUT = "no_lockout"
+"""The detail of a rejected login whose mount locks nobody out, so that repeating it does no harm."""
+
 ENGINE_FAILURE = "engine_failure"
 """The detail of a renewal that its engine failed, so that the lease remains valid: a reason, or an exception's name."""
 

@@ -34,6 +34,7 @@ from holdfast.client.cli.tls_skip_verify import trust_presented_certificate
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.client.renewal import background
+from holdfast.client.renewal.login import forget_rejections
 from holdfast.client.renewal.own_token import OwnToken
 from holdfast.client.renewal.schedule import OVERDUE_S, Backoff, Retry, Settling, State, jitter
 from holdfast.client.sync import Client
@@ -370,8 +371,7 @@ class Agent:
     def _retry_all(self) -> None:
         self._connection_retry.reset()
         self._sink_retry.reset()
-        if self._login is not None:
-            self._login.rejections.clear()
+        forget_rejections()
         if self._token.input.request is None:
             self._token.retry()
         self._secrets.retry()

@@ -3,6 +3,8 @@
 import dataclasses
 import hashlib
 import math
+import os
+import threading
 import weakref
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
@@ -11,13 +13,14 @@ from typing import Any
 from holdfast.client.api import Logical
 from holdfast.client.config import ClientConfig, checked_token, has_tls_pipe
 from holdfast.client.local_errors import LocalError
+from holdfast.client.logical_response import LogicalResponse
 from holdfast.client.renewal.methods import Auth
 from holdfast.client.renewal.own_token import remaining_ttl_s
 from holdfast.client.renewal.token_keeper import TokenKeeper
 from holdfast.client.session import ClientState
 from holdfast.client.sync import FORK_HANDLERS, Client
 from holdfast.common.clock import elapsed_s
-from holdfast.proto.errors import LOGIN_METHOD, FailedPrecondition, HoldfastError, NotFound, Unauthenticated
+from holdfast.proto.errors import LOGIN_METHOD, NO_LOCKOUT, FailedPrecondition, HoldfastError, NotFound, Unauthenticated
 
 REJECTED_S = 3600.0
 """How long a rejected password or secret ID is not sent again.
@@ -27,6 +30,17 @@ always leave such a gap.
 """
 
 _METHODS_WITH_LOCKOUT = ("approle", "ldap", "radius", "userpass")
+
+_rejections: dict[bytes, float] = {}
+"""When each request was rejected, by digest. All clients share it, because a program may create one for each use."""
+
+_turns = weakref.WeakValueDictionary[tuple[int, bytes], threading.Lock]()
+"""Lets equal logins go one at a time. The key has the process ID, because a forked child inherits held locks."""
+
+
+def forget_rejections() -> None:
+    """Allow the credentials that were rejected to be sent again."""
+    _rejections.clear()
 
 
 class Login:
@@ -54,22 +68,8 @@ class Login:
             return self._look_up(checked_token(data["token"]))
         path = f"auth/{self._auth.mount}/{path}"
         digest = hashlib.sha256(ascii((self.config.targets, self.config.namespace, path, data)).encode()).digest()
-        if (wait_s := self._auth.rejections.get(digest, -math.inf) + REJECTED_S - elapsed_s()) > 0:
-            raise Unauthenticated(
-                f"auth/{self._auth.mount} rejected these credentials. To avoid a lockout, they are not sent again for"
-                f" {math.ceil(wait_s / 60)} min. Replace them, or restart the program."
-            )
-        try:
-            with self.connect("") as client:
-                response = client.logical.write(path, data)
-        except Unauthenticated as error:
-            if LOGIN_METHOD not in error.details:  # a login path would not have required a token
-                raise NotFound(
-                    f"no auth method is enabled at auth/{self._auth.mount}/. See `holdfast auth list` for its path."
-                ) from None
-            if error.details[LOGIN_METHOD] in _METHODS_WITH_LOCKOUT:
-                self._auth.rejections[digest] = elapsed_s()
-            raise
+        with _turns.setdefault((os.getpid(), digest), threading.Lock()):
+            response = self._send(path, data, digest)
         auth = response.auth or {}
         if auth.get("mfa_requirement"):
             raise FailedPrecondition(
@@ -79,10 +79,36 @@ class Login:
             raise HoldfastError(f"the login response contains no token. Check that {path} is an auth method's login.")
         return auth
 
+    def _send(self, path: str, data: Mapping[str, str], digest: bytes) -> LogicalResponse:
+        if (wait_s := _rejections.get(digest, -math.inf) + REJECTED_S - elapsed_s()) > 0:
+            raise Unauthenticated(
+                f"auth/{self._auth.mount} rejected these credentials. To avoid a lockout, they are not sent again for"
+                f" {math.ceil(wait_s / 60)} min. Replace them, or restart the program."
+            )
+        try:
+            with self.connect("") as client:
+                return client.logical.write(path, data)
+        except Unauthenticated as error:
+            if LOGIN_METHOD not in error.details:  # a login path would not have required a token
+                raise NotFound(
+                    f"no auth method is enabled at auth/{self._auth.mount}/. See `holdfast auth list` for its path."
+                ) from None
+            if error.details[LOGIN_METHOD] in _METHODS_WITH_LOCKOUT and NO_LOCKOUT not in error.details:
+                _remember_rejection(digest)
+            raise
+
     def _look_up(self, token: str) -> Mapping[str, Any]:
         with self.connect(token) as client:
             data = client.logical.read("auth/token/lookup-self").data or {}
         return {"client_token": token, "lease_duration": remaining_ttl_s(data), "renewable": data.get("renewable")}
+
+
+def _remember_rejection(digest: bytes) -> None:
+    now_s = elapsed_s()
+    for earlier, rejected_s in _rejections.copy().items():
+        if rejected_s + REJECTED_S <= now_s:
+            _rejections.pop(earlier, None)
+    _rejections[digest] = now_s
 
 
 def keep_logged_in(client: object, state: ClientState, auth: Auth, clock: Callable[[], float]) -> None:

@@ -75,8 +75,6 @@ class Auth:
         self.mount = mount.strip("/")
         self._fields = fields
         self._path = path
-        self.rejections: dict[bytes, float] = {}
-        """For `Login`: the digest of each rejected request, and when. All clients with this object share them."""
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} at auth/{self.mount}>"

@@ -35,6 +35,7 @@ from holdfast.core.plugin import LoginDenied
 from holdfast.core.request import BEARER_LOGINS, Response
 from holdfast.proto.errors import (
     LOGIN_METHOD,
+    NO_LOCKOUT,
     FailedPrecondition,
     Fatal,
     HoldfastError,
@@ -281,6 +282,8 @@ class WritePath:
         except Unauthenticated as error:
             if login is not None:
                 login.rejected = not isinstance(error, LoginDenied) or error.counts
+            else:
+                error.details[NO_LOCKOUT] = "true"
             error.details[LOGIN_METHOD] = admitted.route.mount_type
             raise
         except HoldfastError as error:

@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from pathlib import Path
 
 import jwt
@@ -34,6 +35,7 @@ from holdfast.client import (
     errors,
 )
 from holdfast.client.local import free_ports
+from holdfast.client.renewal.login import Login
 from holdfast.client.results import KvEventKind
 from holdfast.common.clock import elapsed_s
 
@@ -150,13 +152,36 @@ def test_single_use_secret_id_is_replaced_through_its_file(running: Running, adm
 def test_wrong_password_locks_nobody_out(running: Running, admin: Client, tmp_path: Path) -> None:
     admin.logical.write("auth/userpass/users/ada", {"password": "the right one", "token_policies": ["app"]})
     (file := tmp_path / "password").write_text("a wrong one")
-    auth = Userpass("ada", password_file=file)
-    for _ in range(8):
+
+    def fail(_: int) -> None:
+        auth = Userpass("ada", password_file=file)
         with Client(running.config(), auth=auth) as client, pytest.raises(errors.Unauthenticated):
             client.kv.get("app")
+
+    with ThreadPoolExecutor(8) as pool:  # as a service does that creates a client for each request
+        list(pool.map(fail, range(16)))
     file.write_text("the right one\n")
-    with Client(running.config(), auth=auth) as client:
+    with Client(running.config(), auth=Userpass("ada", password_file=file)) as client:
         assert client.kv.get("app").data
+
+
+@pytest.mark.parametrize("has_lockout", [False, True])
+def test_rejected_secret_id_is_sent_again_only_without_a_lockout(
+    running: Running, admin: Client, *, has_lockout: bool
+) -> None:
+    mount = f"late-{has_lockout}".lower()
+    admin.logical.write(f"sys/auth/{mount}", {"type": "approle"})
+    if has_lockout:
+        admin.logical.write(f"sys/auth/{mount}/tune", {"user_lockout_config": {"lockout_threshold": "5"}})
+    admin.logical.write(f"auth/{mount}/role/web", {"role_id": "web"})
+    login = Login(AppRole("web", "registered after the program's start", mount=mount), running.config())
+    with pytest.raises(errors.Unauthenticated, match="is invalid"):
+        login.log_in()
+    admin.logical.write(
+        f"auth/{mount}/role/web/custom-secret-id", {"secret_id": "registered after the program's start"}
+    )
+    with pytest.raises(errors.Unauthenticated, match="not sent again") if has_lockout else nullcontext():
+        login.log_in()
 
 
 def test_jwt_and_token_files_are_read_again(running: Running, admin: Client, tmp_path: Path) -> None:
