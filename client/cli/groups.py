@@ -10,6 +10,7 @@ from click.shell_completion import CompletionItem
 from holdfast.client.cli.app import App
 from holdfast.client.cli.flags import APPROVAL_OPTIONS, CONTEXT_OPTION, GLOBAL_OPTIONS
 from holdfast.client.cli.output.errors import (
+    EXIT_LOCAL,
     ReplacementOutput,
     RequestDenied,
 )
@@ -118,6 +119,9 @@ class _Common(click.Command):
 
 class Command(_Common):
     """A command that accepts the global flags."""
+
+    local_exit_code = EXIT_LOCAL
+    """The exit code for an error in its command line, its settings or its files."""
 
 
 class Group(_Common, click.Group):

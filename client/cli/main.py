@@ -159,19 +159,30 @@ def run(arguments: Sequence[str], app: App) -> int:
     except click.ClickException as error:
         click.echo(show_usage(error, app.error_format), err=True)
         is_unknown = arguments and not arguments[0].startswith("-") and root.part(arguments[0]) is None
-        return _EXIT_UNKNOWN_COMMAND if is_unknown and app.follows(Difference.COMMANDS) else EXIT_LOCAL
+        if is_unknown and app.follows(Difference.COMMANDS):
+            return _EXIT_UNKNOWN_COMMAND
+        return _find_local_exit_code(arguments)
     except HoldfastError as error:
         app.print_error(error)
-        return exit_code(error)
+        return _find_local_exit_code(arguments) if isinstance(error, LocalError) else exit_code(error)
     except OSError as error:
         if error.filename is None:
             raise
         app.print_error(LocalError(f"cannot access {error.filename}: {error.strerror}.", field="file"))
-        return EXIT_LOCAL
+        return _find_local_exit_code(arguments)
     except click.Abort, KeyboardInterrupt:
         click.echo("Interrupted.", err=True)
         return -signal.SIGINT
     return result if isinstance(result, int) else 0
+
+
+def _find_local_exit_code(arguments: Sequence[str]) -> int:
+    """Return the code of the command that the line names. A bad flag can end the parsing before that is reached."""
+    command: click.Command = cli
+    for word in arguments:
+        if isinstance(command, Group):
+            command = command.part(word) or command
+    return command.local_exit_code if isinstance(command, Command) else EXIT_LOCAL
 
 
 def _handle_completion(app: App) -> bool:
@@ -212,7 +223,7 @@ def _run_and_exit(*, vault_name: str) -> None:
             raise
         # Keep Python from reporting the unflushed output at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        code = EXIT_LOCAL
+        code = _find_local_exit_code(sys.argv[1:])
     with contextlib.suppress(OSError):
         sys.stderr.flush()
     # Skip the cleanup of Python and gRPC, which is unnecessary and takes a tenth of a command's run time.

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from holdfast.client.calls import kv
@@ -10,7 +11,7 @@ from holdfast.client.cli.app import App
 from holdfast.client.cli.kv.paths import locate, mount_and_path, require_kv, require_versioning, short_path_hint
 from holdfast.client.cli.kv.requests import SecretLocation
 from holdfast.client.results import KvSecret
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, NamespaceLocked, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -27,6 +28,8 @@ class Layer:
     version: int
     """It is 0 in a mount without versions."""
     data: Mapping[str, Any] = field(repr=False)
+    created: datetime | None = None
+    """When the version was written, which tells it from that of a deleted secret with the same name."""
 
 
 def read_layers(app: App, client: Client, paths: Sequence[str], *, keys_only: bool = False) -> list[Layer]:
@@ -66,7 +69,8 @@ def read_secret(client: Client, location: SecretLocation, version: int = 0, *, k
         return Layer(location, 0, data)
     if data.get(route) is None:
         raise NotFound("this version is deleted or destroyed. `holdfast kv metadata get` lists the others.")
-    return Layer(location, data["metadata"]["version"], data[route])
+    metadata = data["metadata"]
+    return Layer(location, metadata["version"], data[route], datetime.fromisoformat(metadata["created_time"]))
 
 
 @contextmanager
@@ -77,7 +81,8 @@ def naming_layer(location: SecretLocation) -> Iterator[None]:
     except (NotFound, PermissionDenied, FailedPrecondition) as error:
         error.message = f"{location.path}: {error.message.removesuffix('.')}. {short_path_hint(location)}".rstrip()
         error.args = (error.message,)
-        error.details = {**error.details, _LOST_LAYER: location.path}
+        if not isinstance(error, NamespaceLocked):  # like an outage, it ends, and no restart would succeed until then
+            error.details = {**error.details, _LOST_LAYER: location.path}
         raise
 
 
@@ -96,5 +101,5 @@ def _read_together(client: Client, locations: Iterable[SecretLocation]) -> dict[
         results = client._execute(call)  # noqa: SLF001 - `get_many` reads from only one mount
         for location, result in zip(batch, results, strict=True):
             if isinstance(result, KvSecret) and result.data is not None:
-                layers[location.path] = Layer(location, result.version, result.data)
+                layers[location.path] = Layer(location, result.version, result.data, result.created_time)
     return layers

@@ -141,6 +141,7 @@ VALUES = {
     "-token": "$TOKEN",
     "-versions": "1",
     "agent -config": "agent.hcl",
+    "kv promote -cas": "0123456789ab",
     "kv promote -from": "old",
     "kv promote -to": "new",
     "migrate azure -source": "$CLOSED",

@@ -1,8 +1,8 @@
 """`holdfast kv promote`: copies keys from one environment to another."""
 
+import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import dataclass
 
 import click
 
@@ -25,9 +25,8 @@ class _Change:
 
     key: str
     kind: Kind
-    source: str
-    """The path of the layer that has the value."""
-    value: Any = field(repr=False)
+    source: Layer
+    """The layer that has the value."""
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -36,9 +35,8 @@ class _Change:
 @click.option("--to", "target", required=True, metavar="NAME", help="The environment that gets them.")
 @click.option(
     "--cas",
-    type=click.IntRange(0),
-    metavar="N",
-    help="Write only if the layer is still at version N, as in an earlier preview.",
+    metavar="CODE",
+    help="Write only what the preview that printed this code showed, and only if its layers have not changed since.",
 )
 @click.option("--allow-shared", is_flag=True, help="Write even if another environment uses the layer too.")
 @preview_option
@@ -49,7 +47,7 @@ def promote(
     keys: tuple[str, ...],
     source: str,
     target: str,
-    cas: int | None,
+    cas: str | None,
     *,
     allow_shared: bool,
     preview: bool,
@@ -74,9 +72,17 @@ def promote(
         layer = layers[-1]
         path = layer.location.path
         require_versioning(layer.location)
-        if cas not in (None, layer.version):
-            raise _changed_meanwhile(path)
         changes = _plan(keys, source, layers[: len(source_paths)], layers[len(source_paths) :])
+        code = _identify(layer, changes)
+        if cas is not None:
+            for change in changes:
+                require_versioning(change.source.location)
+            if cas != code:
+                raise Conflict(
+                    f"this is not the code of these changes: {path} or a source has changed since the preview, or it"
+                    " had other arguments. Nothing was written. Preview it again.",
+                    field="cas",
+                )
         # The source is unaffected even if it shares the layer, which gets the values that the source already has.
         sharers = [name for name, paths in project.environments.items() if path in paths]
         sharers = [name for name in sharers if changes and name not in (source, target)]
@@ -91,21 +97,25 @@ def promote(
                 )
         if changes and not preview:
             app.confirm(f"Write {', '.join(plain(change.key) for change in changes)} to {path}?", yes=yes)
-            data = {**layer.data, **{change.key: change.value for change in changes}}
+            data = {**layer.data, **{change.key: change.source.data[change.key] for change in changes}}
             try:
                 body = {"data": data, "options": {"cas": layer.version}}
                 version = (client.logical.write(layer.location.api_path("data"), body).data or {})["version"]
             except Conflict:
-                raise _changed_meanwhile(path) from None
+                raise Conflict(
+                    f"{path} has changed since the preview, so nothing was written. Preview it again.", field="cas"
+                ) from None
     if not changes:
         summary = f"{target} already has these values. Nothing was changed."
+    elif preview and code is None:
+        summary = "Nothing was changed. Without -preview, the values are read again: a source has no versions for -cas."
     elif preview:
-        summary = f"Nothing was changed. To apply this, replace -preview with -cas={version}."
+        summary = f"Nothing was changed. To apply this, replace -preview with -cas={code}."
     else:
         summary = f"Wrote version {version} of {path}."
-    listed = [{"key": change.key, "kind": change.kind.value, "source": change.source} for change in changes]
+    listed = [{"key": one.key, "kind": one.kind.value, "source": one.source.location.path} for one in changes]
     result = {"preview": preview, "path": path, "version": version, "changes": listed, "shared_with": sharers}
-    app.show_data(result, lambda: summary)
+    app.show_data(result | ({"cas": code} if preview else {}), lambda: summary)
 
 
 def _plan(keys: Sequence[str], source: str, sources: Sequence[Layer], targets: Sequence[Layer]) -> list[_Change]:
@@ -117,7 +127,7 @@ def _plan(keys: Sequence[str], source: str, sources: Sequence[Layer], targets: S
         raise NotFound(f"{source} has no key {names}. Letter case counts. Nothing was changed.")
     current = merge(targets)
     return [
-        _Change(key, Kind.CHANGED if key in current else Kind.ADDED, origins[key].location.path, origins[key].data[key])
+        _Change(key, Kind.CHANGED if key in current else Kind.ADDED, origins[key])
         for key in dict.fromkeys(keys)
         if key not in current or not is_equal(current[key], origins[key].data[key])
     ]
@@ -126,10 +136,18 @@ def _plan(keys: Sequence[str], source: str, sources: Sequence[Layer], targets: S
 def _print_plan(app: App, layer: Layer, changes: Sequence[_Change], sharers: Sequence[str]) -> None:
     print_line(app, f"Changes to {layer.location.path}, which is at version {layer.version}:")
     for change in changes:
-        print_line(app, f"{change.kind.sign} {change.key} (from {change.source})")
+        print_line(app, f"{change.kind.sign} {change.key} (from {change.source.location.path})")
     if sharers:
         print_line(app, f"This layer is shared with {', '.join(sharers)}.")
 
 
-def _changed_meanwhile(path: str) -> Conflict:
-    return Conflict(f"{path} has changed since the preview, so nothing was written. Preview it again.", field="cas")
+def _identify(target: Layer, changes: Sequence[_Change]) -> str | None:
+    """Return the code for -cas, or None if a source has no versions.
+
+    It covers the keys and the versions, but no value: a digest in a build's log would let its readers guess one.
+    """
+    if not all(change.source.location.versioned for change in changes):
+        return None
+    layers = [("", target), *sorted((change.key, change.source) for change in changes)]
+    facts = [(key, layer.location.path, layer.version, str(layer.created)) for key, layer in layers]
+    return hashlib.sha256(ascii(facts).encode()).hexdigest()[:12]

@@ -62,6 +62,9 @@ def test_diff_exits_with_2_for_every_error(holdfast: Holdfast, shop: Shop) -> No
         f"{prod} auth/token/lookup-self": "not a KV mount",
     }.items():
         assert reason in holdfast(f"kv diff {flags}", code=2)
+    for line in ("-unknown kv diff", "-format=x kv diff", "kv -unknown diff", "-format x kv check"):
+        holdfast(f"{line} -e prod -e prod", code=2)
+    holdfast("-format=x kv get diff", code=1)
     misspelled = holdfast.run(f"kv diff -recursive secret/{shop.name} secret/{shop.name}x")
     assert (misspelled.code, "no secrets are listed" in misspelled.err) == (2, True)
 
@@ -81,16 +84,42 @@ def test_diff_of_folders_never_takes_unreadable_for_missing(holdfast: Holdfast, 
     assert result["failures"].keys() == {shop.path("a/held"), shop.path("b/private/")}
 
 
+def preview(holdfast: Holdfast, keys: str) -> str:
+    return str(holdfast.json(f"{PROMOTE} -preview {keys}")["data"]["cas"])
+
+
+def test_promote_writes_nothing_that_its_preview_did_not_cover(holdfast: Holdfast, shop: Shop) -> None:
+    def assert_refused(code: str, keys: str) -> None:
+        assert "has changed since the preview" in holdfast(f"{PROMOTE} -cas={code} {keys}", code=2)
+        assert shop.get("prod") == {"DB": "prod-db"}
+
+    code = preview(holdfast, "FEATURE")
+    assert_refused(code, "FEATURE DB")
+    shop.put("staging", {"FEATURE": "untested"})
+    assert_refused(code, "FEATURE")
+    shop.client.kv.delete_metadata(f"{shop.name}/staging")
+    shop.put("staging", {"FEATURE": "at version 1 again"})
+    assert_refused(code, "FEATURE")
+
+    shop.client.logical.write(f"sys/mounts/{shop.name}", {"type": "kv", "options": {"version": "1"}})
+    holdfast(f"kv put {shop.name}/staging FEATURE=on")
+    shop.describe(staging=f"{shop.name}/staging", prod="prod")
+    assert "a source has no versions" in holdfast(f"{PROMOTE} -preview FEATURE")
+    assert holdfast.run(f"{PROMOTE} -cas={code} FEATURE").code
+    assert shop.get("prod") == {"DB": "prod-db"}
+
+
 def test_promote_previews_and_then_writes_only_named_keys_to_last_layer(holdfast: Holdfast, shop: Shop) -> None:
     shop.put("staging", {"DB": "staging-db", "FEATURE": {"on": None}})
     shop.put("prod", {"DB": "prod-db", "FEATURE": {"old": 1}})
     keys = "FEATURE LOG TF_VAR_region"
+    code = preview(holdfast, keys)
     assert holdfast(f"{PROMOTE} -preview {keys}").splitlines()[1:] == [
         f"~ FEATURE (from {shop.path('staging')})",
         f"~ LOG (from {shop.path('common')})",
-        "Nothing was changed. To apply this, replace -preview with -cas=2.",
+        f"Nothing was changed. To apply this, replace -preview with -cas={code}.",
     ]
-    assert "Wrote version 3" in holdfast(f"{PROMOTE} -cas=2 {keys}")
+    assert "Wrote version 3" in holdfast(f"{PROMOTE} -cas={code} {keys}")
     assert shop.get("prod") == {"DB": "prod-db", "FEATURE": {"on": None}, "LOG": "info"}
     assert "already has these values" in holdfast(f"{PROMOTE} {keys}")
 
@@ -99,7 +128,7 @@ def test_promote_keeps_a_change_made_after_its_preview(
     holdfast: Holdfast, shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(App, "confirm", lambda *_, **__: shop.put("prod", {"DB": "rotated"}))
-    for flags in ("", "-cas=1"):  # while it asks, and after a separate preview
+    for flags in ("", f"-cas={preview(holdfast, 'FEATURE')}"):  # while it asks, and after a separate preview
         ended = holdfast.run(f"{PROMOTE} {flags} FEATURE")
         assert (ended.code, "has changed since the preview" in ended.err) == (2, True)
     assert shop.get("prod") == {"DB": "rotated"}

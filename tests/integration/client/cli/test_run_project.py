@@ -15,7 +15,10 @@ from support.projects import APPROVAL, Shop, open_shop
 
 from holdfast.client import Client
 from holdfast.client.calls.call import Call
+from holdfast.client.cli.kv.requests import SecretLocation
+from holdfast.client.cli.project.layers import is_lost_layer, naming_layer
 from holdfast.client.system import programs
+from holdfast.proto.errors import NamespaceLocked
 
 
 @pytest.fixture
@@ -84,6 +87,12 @@ def test_layer_cannot_redirect_program_unless_command_line_allows_it(holdfast: H
     assert "cannot set NODE_OPTIONS" in holdfast("run -e prod -- program", code=1)
     allowed = variables(holdfast, f"-e prod -env=NODE_OPTIONS={shop.path('prod')}#NODE_OPTIONS")
     assert allowed["NODE_OPTIONS"] == "--no-warnings"
+
+
+def test_locked_namespace_is_no_lost_layer() -> None:
+    with pytest.raises(NamespaceLocked) as raised, naming_layer(SecretLocation("secret", "prod")):
+        raise NamespaceLocked("the namespace is locked.")
+    assert not is_lost_layer(raised.value)
 
 
 LOSSES: dict[str, Callable[[Shop], None]] = {
