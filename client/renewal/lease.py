@@ -109,6 +109,7 @@ class Lease:
             held, self._held = self._held, []
         if self._keeper is not None:
             self._keeper.listeners.discard(self._wakeup.set)
+            self._keeper.lease_holders.discard(self)
             if self._keeper is not self._state.keeper:
                 self._keeper.close()
         for source in held:
@@ -126,6 +127,7 @@ class Lease:
         self._is_open = True
         self._keeper = self._state.keeper or TokenKeeper(None, lambda: nullcontext(self._logical), self._clock)
         self._keeper.listeners.add(self._wakeup.set)
+        self._keeper.lease_holders.add(self)
         self._keeper.start()
         threading.Thread(target=self._keep, name="holdfast lease", daemon=True).start()
 

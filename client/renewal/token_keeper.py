@@ -9,11 +9,16 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from typing import Any
 
+from holdfast.client.local_errors import ApprovalRequired
+from holdfast.client.renewal import background
 from holdfast.client.renewal.own_token import Connect, OwnToken
 from holdfast.client.renewal.schedule import CLIENT_BACKOFF, CLOCK_CHECK_S, State, jitter
-from holdfast.proto.errors import HoldfastError, Unavailable
+from holdfast.proto.errors import HoldfastError, PermissionDenied, Unauthenticated, Unavailable
 
 log = logging.getLogger("holdfast.client")
+
+PROBE_S = 20.0
+"""How often a token with leases is looked up. They end with it, and a program that only uses them makes no call."""
 
 
 @dataclass(eq=False)
@@ -51,6 +56,8 @@ class TokenKeeper:
         """When the token before the current one ends, and its leases with it."""
         self.listeners: set[Callable[[], None]] = set()
         """Called in the keeper's thread after the token was replaced."""
+        self.lease_holders: set[object] = set()
+        """Those who hold a lease of the token. While there are any, a revocation is noticed without a call."""
         self.warn = warn
         self._can_log_in = log_in is not None
         self._connect = connect
@@ -65,6 +72,12 @@ class TokenKeeper:
         """Keep the token, because its credential may work only once, and drop what the parent's threads own."""
         self.usable_until_s = -math.inf  # the next call starts the thread
         self.listeners = set()
+        self.lease_holders = set()
+        self._probe: tuple[str, Future[bool]] | None = None
+        """A token, and the outstanding lookup that says whether it can be looked up again."""
+        self._probe_due_s = self._clock() + PROBE_S
+        self._unprobed = ""
+        """The token that has a use limit, or may not look itself up."""
         self._lock = threading.Lock()
         self._wakeup = threading.Event()
         self._waiters: list[_Waiter] = []
@@ -129,6 +142,7 @@ class TokenKeeper:
             error = self._collect()
             if not self._can_log_in and self._has_ended(error):
                 return
+            self._probe_token()
             self._serve_waiters(error)
             if source.due_s <= self._clock():
                 self._own.send(self._connect)
@@ -157,6 +171,29 @@ class TokenKeeper:
         elif source.value is not None and source.value.expires_s == -math.inf:
             self._set_token("")  # which empties the client's caches
         return None
+
+    def _probe_token(self) -> None:
+        """Look up a token that has leases. Unlike a check after a rejection, this makes no call wait."""
+        source = self._own.input
+        if self._probe is not None:
+            token, result = self._probe
+            if not result.done() or source.request is not None:  # a renewal may have preceded the revocation
+                return
+            self._probe = None
+            self._probe_due_s = self._clock() + PROBE_S * jitter()
+            error = result.exception()
+            if isinstance(error, Unauthenticated):
+                if token == self._token:
+                    self._own.suspect()
+            elif isinstance(error, PermissionDenied | ApprovalRequired) or (error is None and not result.result()):
+                self._unprobed = token
+        is_wanted = self._can_log_in and self.lease_holders and self._token not in ("", self._unprobed)
+        if is_wanted and self._probe_due_s <= self._clock() and source.state(self._clock()) is State.CURRENT:
+            self._probe = self._token, background.start(self._has_no_use_limit, self._wake)
+
+    def _has_no_use_limit(self) -> bool:
+        with self._connect() as logical:
+            return not (logical.read("auth/token/lookup-self").data or {}).get("num_uses")
 
     def _set_token(self, token: str) -> None:
         self._token = token

@@ -117,7 +117,7 @@ class EnvBinding(NamedTuple):
     type=click.Choice(["ignore", "restart", *SIGNALS]),
     default="ignore",
     show_default=True,
-    help="What to do when a secret changes: nothing, restart, or send a signal.",
+    help="What to do when a secret changes: nothing, restart, or send a signal. Required for a lease with -method.",
 )
 @click.option(
     "--splay",
@@ -190,6 +190,7 @@ def run(
     environment = program_environment(app)
     if login is not None:
         environment = login.remove_from(environment)
+        login.withhold_descriptors()
     with app.quiet_client(partial(QuietClient, auth=login)) as client:
         keeper = keeper_of(client, partial(_warn, app))
         if login is not None:
@@ -215,12 +216,16 @@ def run(
             return environment | _read_layers(secrets, layers, bindings) | _read(secrets, places, bindings)
 
         variables = read()
+        if login is not None and secrets.leased:
+            _require_on_change(client)
         if notify:
             ServiceManager(app.environment.get(NOTIFY_SOCKET, "")).notify_ready()
         if on_change == "ignore" and not secrets.leased:
             client.close()
             _exec(command, variables)
         keeper.listeners.add(news.set)
+        if secrets.leased:
+            keeper.lease_holders.add(secrets)
         keeper.start()
         with contextlib.closing(keeper):
             supervisor = _Supervisor(app, secrets, read, news, command, on_change, splay_s=splay_s, token=token)
@@ -241,6 +246,20 @@ def _split_login(
     if credentials == arguments:
         raise LocalError("no program was specified. Add -- COMMAND.", field="command")
     return CommandLogin(app, method, mount, credentials), arguments[len(credentials) :]
+
+
+def _require_on_change(client: Client) -> None:
+    """Fail unless -on-change was given. Neither choice is safe as a default: one ends a service, one repeats a job."""
+    if click.get_current_context().get_parameter_source("on_change") is not click.core.ParameterSource.DEFAULT:
+        return
+    with contextlib.suppress(HoldfastError):  # this ends the unused leases too
+        client.logical.write("auth/token/revoke-self")
+    raise LocalError(
+        "a secret has a lease, which ends at its maximum TTL or at that of the token. For a service, add"
+        " -on-change=restart, which restarts it with new credentials. For a job that must run only once, add"
+        " -on-change=ignore.",
+        field="-on-change",
+    )
 
 
 def _references(environment: Mapping[str, str]) -> Iterable[EnvBinding]:

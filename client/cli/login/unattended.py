@@ -1,6 +1,8 @@
 """Turns the arguments of `holdfast login` into a login that `holdfast run` can repeat without a person."""
 
+import contextlib
 import os
+import re
 from collections.abc import Mapping, Sequence
 from typing import override
 
@@ -32,6 +34,9 @@ _PARAMETERS: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
 
 _PUBLIC = ("header_value", "name", "region", "role", "service", "username")
 
+_DESCRIPTOR = re.compile(r"\w+=@/(?:dev|proc/self)/fd/(\d{1,9})")
+_STANDARD_INPUT = re.compile(r"\w+=(?:-|@/dev/stdin|@/(?:dev|proc/self)/fd/0)")
+
 
 class CommandLogin(Auth):
     """The login of `-method`, `-path` and NAME=VALUE. A value `@FILE` is read for each login. Raises LocalError."""
@@ -39,6 +44,7 @@ class CommandLogin(Auth):
     def __init__(self, app: App, method: str, path: str, arguments: Sequence[str]) -> None:
         self._method = method
         self._values = _parse(app, method, arguments)
+        self._arguments = arguments
         super().__init__(path or method, self._values)
 
     @override
@@ -56,13 +62,26 @@ class CommandLogin(Auth):
 
     def remove_from(self, environment: Mapping[str, str]) -> dict[str, str]:
         """Return an environment without the variables that hold a credential, or name the login's certificate."""
-        values = (value() if callable(value) else value for name, value in self._values.items() if name not in _PUBLIC)
-        credentials = {value.strip() for value in values} - {""}
+        values = {name: value() if callable(value) else value for name, value in self._values.items()}
+        # Beside a secret ID, a role ID is only a name, which unrelated variables such as USER may equal.
+        role_id = values.pop("role_id").strip() if values.get("secret_id") else None
+        credentials = {value.strip() for name, value in values.items() if name not in _PUBLIC} - {""}
         settings = ("CLIENT_CERT", "CLIENT_KEY") if self._method == "cert" else ()
         names = {f"{prefix}_{setting}" for prefix in VARIABLE_PREFIXES for setting in settings}
+        names |= {name for name, value in environment.items() if "ROLE" in name.upper() and value.strip() == role_id}
         return {
             name: value for name, value in environment.items() if name not in names and value.strip() not in credentials
         }
+
+    def withhold_descriptors(self) -> None:
+        """Keep the program from inheriting a descriptor of a credential, which it could read again from its start."""
+        for argument in self._arguments:
+            if (named := _DESCRIPTOR.fullmatch(argument)) and int(named[1]) > 2:
+                with contextlib.suppress(OSError):
+                    os.set_inheritable(int(named[1]), False)
+            elif _STANDARD_INPUT.fullmatch(argument) and not os.isatty(0):
+                with open(os.devnull, "rb") as nothing:
+                    os.dup2(nothing.fileno(), 0)
 
 
 def _parse(app: App, method: str, arguments: Sequence[str]) -> dict[str, Credential]:

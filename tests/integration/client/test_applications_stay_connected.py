@@ -145,6 +145,21 @@ def test_async_lease_ends_with_only_the_default_policy(running: Running, admin: 
     eventually(lambda: users.isdisjoint(database.users()), "both leases have ended")
 
 
+def test_idle_client_notices_that_its_token_was_revoked(
+    running: Running, admin: Client, database: Postgres, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("holdfast.client.renewal.token_keeper.PROBE_S", 0.1)
+    monkeypatch.setattr("holdfast.client.renewal.token_keeper.CLOCK_CHECK_S", 0.1)
+    successors: list[dict[str, Any]] = []
+    with (
+        Client(running.config(), auth=AppRole(*create_role(admin, "idle"))) as client,
+        client.lease("database/creds/long", on_change=successors.append),
+    ):
+        admin.logical.write("auth/token/revoke", {"token": client.token})
+        eventually(lambda: successors, "the lease has a successor, long before its renewal")
+        assert successors[0]["username"] in database.users()
+
+
 def test_lease_that_needs_approval_says_so(running: Running, admin: Client) -> None:
     group = 'control_group = { factor "oncall" { identity { group_names = ["oncall"] approvals = 1 } } }'
     policy = f'path "database/creds/long" {{ capabilities = ["read"] {group} }}'
@@ -191,6 +206,32 @@ def test_program_gets_no_credentials_of_the_login(running: Running, admin: Clien
     assert {"KEY=old", "OWN=1"} <= set(output.splitlines())
     assert not any(credential in output for credential in (role_id, secret_id, "TOKEN"))
     assert not (tmp_path / ".holdfast-token").exists()
+
+
+@pytest.mark.parametrize(("source", "descriptor"), [("@/dev/fd/7", 7), ("-", 0)])
+def test_program_inherits_no_descriptor_of_a_credential(
+    running: Running, admin: Client, tmp_path: Path, source: str, descriptor: int
+) -> None:
+    _, secret_id = create_role(admin, name := f"descriptor-{descriptor}")
+    admin.logical.write(f"auth/approle/role/{name}/role-id", {"role_id": name})
+    (tmp_path / "secret-id").write_text(secret_id)
+    program = "sh", "-c", f"cat /dev/fd/{descriptor}; echo $KEY $APP"
+    command = run_command("-method=approle", f"role_id={name}", f"secret_id={source}", "-secret=secret/app", "--")
+    shell = ["sh", "-c", f'exec "$@" {descriptor}<secret-id', "sh", *command, *program]
+    environment = variables_of(running, tmp_path) | {"APP": name}
+    assert subprocess.check_output(shell, env=environment, cwd=tmp_path, text=True, timeout=60) == f"old {name}\n"
+
+
+def test_login_with_a_lease_needs_a_choice_of_on_change(
+    running: Running, admin: Client, database: Postgres, tmp_path: Path
+) -> None:
+    role_id, secret_id = create_role(admin, "undecided")
+    line = f"run -method=approle role_id={role_id} secret_id={secret_id} -secret=database/creds/long"
+    before = database.users()
+    assert "add -on-change=restart" in Holdfast(running)(f"{line} -- /no/such/program", code=1)
+    eventually(lambda: database.users() <= before, "the unused lease has ended")
+    command = run_command(*line.split()[1:], "-on-change=ignore", "--", "true")
+    subprocess.run(command, env=variables_of(running, tmp_path), check=True, timeout=60)
 
 
 @pytest.mark.parametrize(
