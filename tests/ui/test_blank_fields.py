@@ -103,17 +103,17 @@ def test_every_list_field_sends_a_blank_list(ui: Ui, api: Api, plugin: str) -> N
 
 
 def test_only_an_empty_field_removes_a_roles_networks(ui: Ui, api: Api) -> None:
-    api.write("sys/auth/bound", {"type": "approle"})
-    api.write("auth/bound/role/web", {"secret_id_bound_cidrs": ["192.0.2.0/24"]})
-    login = api.read("auth/bound/role/web/role-id") | {
-        "secret_id": api.write("auth/bound/role/web/secret-id")["secret_id"]
+    api.write("sys/auth/networks", {"type": "approle"})
+    api.write("auth/networks/role/web", {"secret_id_bound_cidrs": ["192.0.2.0/24"]})
+    login = api.read("auth/networks/role/web/role-id") | {
+        "secret_id": api.write("auth/networks/role/web/secret-id")["secret_id"]
     }
-    page = ui.open("/auth-methods/bound?item=web&action=edit")
+    page = ui.open("/auth-methods/networks?item=web&action=edit")
     for blank, expected_status in ((" ", 400), (", ,", 400), ("", 200)):
         ui.fill("Secret ID bound CIDRs", blank)
         with page.expect_response(lambda response: response.request.post_data and "role/web" in response.url):
             ui.click("Save")
-        assert api.send("POST", "auth/bound/login", login).status == expected_status
+        assert api.send("POST", "auth/networks/login", login).status == expected_status
 
 
 @pytest.mark.exhaustive
