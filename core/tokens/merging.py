@@ -11,15 +11,22 @@ from holdfast.core.plugin.names import paced, scan
 from holdfast.core.tokens import global_store, revoked_prefixes, store
 
 _SPARED = "~spared/"
-"""Precedes, in a changed object, the hash of a descendant that outlived the token. It is not a path of the store."""
+"""Precedes, in a changed object, the hash of a descendant that outlived the token. It is not a path of the store.
+
+By itself, it says that all of them are listed. A difference from an earlier release lacks it.
+"""
 
 
 async def _split(histories: Histories) -> AsyncIterator[ChangedObject]:
     for path in filter(histories.is_deleted, histories.changed):
         token_hash = path.removeprefix("id/")
         if entry := await store.entry_at(histories.serving, token_hash):
-            spared = {_SPARED + child: b"" async for child in _find_spared(histories, token_hash)}
+            spared = await _encode_spared(histories, token_hash)
             yield ChangedObject(name=token_hash, path=f"accessors/{entry.accessor}", records={path: None, **spared})
+
+
+async def _encode_spared(histories: Histories, token_hash: str) -> dict[str, bytes]:
+    return {_SPARED: b""} | {_SPARED + child: b"" async for child in _find_spared(histories, token_hash)}
 
 
 async def _find_spared(histories: Histories, token_hash: str) -> AsyncIterator[str]:
@@ -38,8 +45,12 @@ async def _merge(merge: Merge) -> None:
         return
     if (await revoked_prefixes.load(merge.serving)).covers(entry):  # its record only awaits the cleanup
         return
-    spared = {path.removeprefix(_SPARED) for path in merge.changed if path.startswith(_SPARED)}
-    effect = "its orphaned descendants stay valid" if spared else "any child tokens end with it"
+    if _SPARED in merge.changed:
+        spared = {path.removeprefix(_SPARED) for path in merge.changed if path.startswith(_SPARED)} - {""}
+        effect = "its orphaned descendants stay valid" if spared else "any child tokens end with it"
+    else:  # each child that ended with it has a difference of its own
+        spared = {child async for child in _find_restored_children(merge)}
+        effect = "its child tokens from the snapshot stay valid, unless they are listed too"
     if await _authorizes_caller(merge, spared):
         merge.propose(Step.MANUAL, "it was revoked, but this request depends on it: use another token")
     elif merge.propose(Step.RETIRE, f"the token from {entry.path} was revoked; {effect}"):
@@ -47,6 +58,13 @@ async def _merge(merge: Merge) -> None:
             await _detach(merge.serving, descendant)
         revoke = global_store.revoke if global_store.is_global(entry.accessor) else store.revoke
         await revoke(merge.serving, store.AuthenticatedToken(merge.name, entry))
+
+
+async def _find_restored_children(merge: Merge) -> AsyncIterator[str]:
+    async for child in scan(merge.serving, f"child/{merge.name}"):
+        entry = await store.entry_at(merge.serving, child)
+        if entry is not None and merge.is_from_before_fork(entry.created):
+            yield child
 
 
 async def _detach(view: StorageView, token_hash: str) -> None:

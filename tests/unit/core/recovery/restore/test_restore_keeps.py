@@ -1,15 +1,17 @@
-"""A restore ends nothing that was renewed since its snapshot, and revives nothing with a namespace."""
+"""A restore ends nothing that was renewed or orphaned since its snapshot, and revives nothing with a namespace."""
 
 import asyncio
 from typing import Any
+from unittest import mock
 
 import pytest
 from support.virtual.recovery_judge.kinds import KINDS, create_plugins
 from support.virtual.recovery_judge.subjects import REJECTIONS, Subject
-from support.virtual.restored_sites import restore, run_with_only, run_with_plugins, save
+from support.virtual.restored_sites import REPAIR, read, restore, run_with_only, run_with_plugins, save
 from support.virtual.simulated_sites import Site
 
 from holdfast.auth.userpass import UserpassMethod
+from holdfast.core.tokens import merging
 
 
 async def create_token(site: Site, parent: str = "", namespace: str = "", **data: Any) -> str:
@@ -84,3 +86,21 @@ def test_what_ended_before_its_namespace_was_deleted_stays_ended() -> None:
         assert await probe() == [True, True, True]
 
     run_with_plugins(test, UserpassMethod)
+
+
+def test_difference_that_does_not_list_the_orphans_spares_them() -> None:
+    async def test(site: Site) -> None:
+        orphaning, revoked = [await create_token(site, ttl="1h") for _ in range(2)]
+        orphan, child = [await create_token(site, parent, ttl="1h") for parent in (orphaning, revoked)]
+        snapshot = await save(site)
+        await site.write("auth/token/revoke-orphan", token=orphaning)
+        await site.write("auth/token/revoke", token=revoked)
+        with mock.patch.object(merging, "_encode_spared", return_value={}):  # as release 0.9.0 stored it
+            await restore(site, snapshot, revive=True)
+        later = await create_token(site, revoked, ttl="1h")
+        ids = [one["id"] for one in (await read(site, REPAIR))["differences"]]
+        await site.write(f"{REPAIR}/apply", ids=ids, retire_revived=True)
+        tokens = (orphan, orphaning, revoked, child, later)
+        assert [one for one in tokens if await works(site, "auth/token/lookup", token=one)] == [orphan]
+
+    run_with_plugins(test)
