@@ -52,7 +52,7 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
     await add_names(txn, ctx.caller.scope, ctx.scope, found["entities"], id_field="id")
     notes = [*question.notes, *problems, *_general_notes(ctx.scope, routes, target.path, operation)]
     if person is not None:
-        notes.append(f"only the entity {person.entity.id} and its tokens are listed. A new login may grant more")
+        notes.append(f"only {person.label} and their tokens are listed. A new login may grant more")
     if question.is_folder and any(
         scope != target.scope and scope.path.startswith(ctx.scope.path + question.path) for scope in namespaces.scopes()
     ):

@@ -40,6 +40,11 @@ class Person:
         """The IDs that their tokens and audit entries may have: the entity's, and those that were merged into it."""
         return (self.entity.id, *self.entity.merged)
 
+    @property
+    def label(self) -> str:
+        """How a message names them. It has the ID too, because a readable name is not proof."""
+        return f"{readable_name(self.entity) or 'the entity'} ({self.entity.id})"
+
 
 def is_displayable(name: str) -> bool:
     """Return whether a name fits in one cell, and has no character that hides or reorders the text around it."""

@@ -25,9 +25,9 @@ async def find_person_token(ctx: HandlerContext, txn: Transaction, typed: str) -
     entity_id = person.entity.id
     if (token := await txn.unchecked(_find_latest(ctx, txn, person))) is not None:
         entry = token.entry
-        return token, f"this is for the token of the entity {entity_id} from {entry.path}, at {rfc3339(entry.created)}"
+        return token, f"this is for the token of {person.label} from {entry.path}, at {rfc3339(entry.created)}"
     note = (
-        f"the entity {entity_id} has no stored token now, so only its own policies and its groups' count. A login adds"
+        f"{person.label} has no stored token now, so only its own policies and its groups' count. A login adds"
         " those of its role or user"
     )
     return AuthenticatedToken("", replace(tokens.NOBODY.entry, policies=(), entity_id=entity_id), ctx.scope), note
