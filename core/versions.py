@@ -28,5 +28,10 @@ async def find_upgrade_time(view: StorageView, release: tuple[int, int]) -> floa
     return min((time for version, time in times.items() if _release_of(version) >= release), default=None)
 
 
+async def has_led_before(view: StorageView, release: tuple[int, int]) -> bool:
+    """Return whether a release before this one has led. view: of `PREFIX`."""
+    return any(_release_of(version) < release for version in await load_first_led(view))
+
+
 def _release_of(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"\d+", version)[:2]))

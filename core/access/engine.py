@@ -15,6 +15,7 @@ from holdfast.common.hcl import TEXT_BYTES_MAX
 from holdfast.core.access import draft_policy, review, token_access
 from holdfast.core.access.evaluator import Services
 from holdfast.core.access.path_access import analyze_path
+from holdfast.core.access.review_searches import ReviewSearches
 from holdfast.core.audit_search.parameters import TIMEOUT, period_fields
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -90,6 +91,7 @@ class AccessAnalysisEngine:
 
     def __init__(self, services: Services) -> None:
         self._services = services
+        self._review = partial(review.review_folder, ReviewSearches(services.search))
         self._running = 0
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -104,9 +106,7 @@ class AccessAnalysisEngine:
             self._declare(
                 "policy", draft_policy.analyze_draft, "Show how a draft policy would change recent requests.", _POLICY
             ),
-            self._declare(
-                "folder", review.review_folder, "Show who can read a folder's secrets, and who did.", _FOLDER
-            ),
+            self._declare("folder", self._review, "Show who can read a folder's secrets, and who did.", _FOLDER),
         )
         return with_effects(paths, (review.SEARCH_AUDIT_LOG,))
 

@@ -1,25 +1,29 @@
 """The access review of a KV folder: for each secret, its last change, who can read it, and who did.
 
-A response is one page: a range of the folder's names, with one search of the audit log for that range. Nodes keep no
-state between pages, each page fits the limits of a request and of a search, and a client can show progress. A grant can
+A response is one page: a range of the folder's names. Each page fits the limits of a request, and a client can show
+progress. Any node can serve any page, but one node searches the audit log only once (`review_searches.py`). A grant can
 be on several pages, so a client adds up its `secrets`, and takes its latest `last_read`. It is unused only if no page
 has a read and every page is `complete`.
 
 The range includes secrets that have been deleted since they were read. They have no row, but their reads use a grant.
 """
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from time import monotonic
 from typing import Any
 
+import msgspec
+
 from holdfast.common.kv_paths import VAULT_ROUTES
 from holdfast.core.access.evaluator import Routes, Services
 from holdfast.core.access.holders import list_holders
 from holdfast.core.access.other_denials import find_network_rule, find_restriction
 from holdfast.core.access.review_grants import Access, GrantIndex
-from holdfast.core.access.review_reads import GROUPING, Reader, Reading, describe_readings, list_readings
+from holdfast.core.access.review_reads import Reader, Reading, describe_readings, list_readings
+from holdfast.core.access.review_searches import ReviewSearches
 from holdfast.core.audit_search.messages import SUCCESS, Filter, Gap, GapReason, Query, Result, SecretReads, format_time
 from holdfast.core.audit_search.parameters import describe_coverage, requested_period, requested_timeout_s
 from holdfast.core.identity import with_identity
@@ -53,6 +57,9 @@ _COUNTING_S = 2.0
 
 _SEARCH_SHARE = 0.7
 """The part of the remaining time that the search of the audit log may use."""
+
+_TURN_S = 0.005
+"""How long a page keeps the event loop. A secret's cost grows with its policies, so a number would not bound that."""
 
 _VALUE_ROUTES = ("data/", "backup/")
 """The routes of KV version 2 whose read returns a secret's value. The other protocols' reads are logged as these."""
@@ -89,7 +96,9 @@ class _Folder:
         return SecretReads(mount=mount, accessor=accessor, routes=routes, prefix=self.prefix, after=after, last=last)
 
 
-async def review_folder(services: Services, ctx: HandlerContext, txn: Transaction) -> dict[str, Any]:
+async def review_folder(
+    searches: ReviewSearches, services: Services, ctx: HandlerContext, txn: Transaction
+) -> dict[str, Any]:
     """Return one page of a folder's review."""
     deadline = monotonic() + requested_timeout_s(ctx)
     await _authorize_search(services, ctx, txn)
@@ -103,16 +112,20 @@ async def review_folder(services: Services, ctx: HandlerContext, txn: Transactio
         last = names[limit - 1] if len(names) > limit else ""
         reads = folder.select_reads(after, last)
         filter_ = Filter(operation="read", outcome=SUCCESS, reads=reads)
-        query = Query(filter=filter_, start=start, end=end, groupings=(GROUPING,))
-        result = await services.search.search(txn, ctx.scope, query, max(0, deadline - monotonic()) * _SEARCH_SHARE)
+        query = Query(filter=filter_, start=start, end=end)
+        result = await searches.search(txn, ctx.scope, query, lambda: max(0, deadline - monotonic()) * _SEARCH_SHARE)
         if not result.groups_truncated or min(limit, len(names)) <= 1 or result.stopped_at:
             break
         limit = max(1, min(limit, len(names)) // 4)  # too many readers for one search
-    result.gaps += _find_further_gaps(services, folder, query, result)
+    result = msgspec.structs.replace(result, gaps=_list_gaps(services, folder, query, result))
     page = _Page(services, ctx, txn, folder, index, query, is_covered=not result.gaps)
-    readings = await list_readings(txn, ctx.caller.scope, folder.routes.scope, reads, result.groups[0])
+    readings = await list_readings(txn, ctx.caller.scope, folder.routes.scope, reads, result.readings)
     ranged = sorted({*names[:limit], *readings})
-    async for name in paced(ranged):
+    turn_end = monotonic() + _TURN_S
+    for name in ranged:
+        if monotonic() > turn_end:
+            await asyncio.sleep(0)
+            turn_end = monotonic() + _TURN_S
         await txn.unchecked(page.add(name, readings.get(name, ())))
         if monotonic() > deadline and name != ranged[-1]:  # the next page has the rest
             last = name
@@ -269,15 +282,16 @@ async def _index_holders(
     return index
 
 
-def _find_further_gaps(services: Services, folder: _Folder, query: Query, result: Result) -> list[Gap]:
-    """Return what else keeps a search from proving that nobody read a secret."""
+def _list_gaps(services: Services, folder: _Folder, query: Query, result: Result) -> list[Gap]:
+    """Return what keeps a search from proving that nobody read a secret."""
     found = []
     if result.groups_truncated:
         found.append((GapReason.TOO_MANY_READERS, "there are too many different readers to list: shorten the period"))
     if not folder.mount.local and (others := services.other_clusters()) and (clusters := others.clusters()):
         names = ", ".join(sorted(clusters.values()))
         found.append((GapReason.OTHER_CLUSTERS, f"other clusters have their own audit logs: also run it on {names}"))
-    return [Gap(start=query.start, end=query.end, reason=reason, message=message) for reason, message in found]
+    own = [gap for gap in result.gaps if not (folder.mount.local and gap.reason == GapReason.OTHER_CLUSTERS)]
+    return own + [Gap(start=query.start, end=query.end, reason=reason, message=message) for reason, message in found]
 
 
 async def _list_notes(

@@ -5,14 +5,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from holdfast.core.audit_search.messages import Group, SecretReads
+from holdfast.core.audit_search.messages import Readings, SecretReads
 from holdfast.core.identity.names import find_entities, readable_name
 from holdfast.core.identity.records import Entity
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin.names import paced
 from holdfast.storage.transaction import Transaction
-
-GROUPING = ("namespace", "path", "mount_point", "entity_id", "display_name", "policies")
 
 
 @dataclass(frozen=True, repr=False)
@@ -55,19 +53,16 @@ def token_grant_id(display_name: str, policies: Sequence[str]) -> str:
 
 
 async def list_readings(
-    txn: Transaction, caller: Scope, scope: Scope, wanted: SecretReads, groups: Sequence[Group]
+    txn: Transaction, caller: Scope, scope: Scope, wanted: SecretReads, nodes: Sequence[Readings]
 ) -> dict[str, list[Reading]]:
-    """Return the readings by the secret's name. groups: by GROUPING. caller, scope: as for `find_names`."""
-    entities = await find_entities(txn, caller, scope, (group.key[3] for group in groups))
-    readers: dict[tuple[Any, ...], Reader] = {}
+    """Return the readings of the wanted secrets, by name. caller, scope: as for `find_names`."""
+    found = [(name, node) for node in nodes async for name in paced(node.secrets) if wanted.selects(name)]
+    keys = {node.readers[position] async for name, node in paced(found) for position, _, _ in node.secrets[name]}
+    entities = await find_entities(txn, caller, scope, (key[0] for key in keys))
+    readers = {key: _to_reader(key[0], entities.get(key[0]), key[1], key[2]) async for key in paced(keys)}
     readings = defaultdict[str, list[Reading]](list)
-    async for group in paced(groups):
-        namespace, path, mount_point, entity_id, display_name, policies = group.key
-        if (reader := readers.get(key := group.key[3:])) is None:
-            reader = readers[key] = _to_reader(entity_id, entities.get(entity_id), display_name, policies)
-        name = wanted.find_name(namespace + path, mount_point)
-        assert name is not None, "the search matched it"
-        readings[name].append(Reading(reader, group.count, group.last))
+    async for name, node in paced(found):
+        readings[name] += (Reading(readers[node.readers[at]], count, last) for at, count, last in node.secrets[name])
     return dict(readings)
 
 

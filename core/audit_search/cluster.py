@@ -1,19 +1,23 @@
 """Sends an audit search to every node, and merges the results. A node that cannot be searched becomes a gap.
 
 Pages are ordered by time and line ID, and a cursor is such a position, so nodes keep no state. If a node runs out of
-time, the page ends where that node stopped. Gaps come from failed peer calls, the device's creation time, and the
-chain's sequence numbers at the ends of each file. MACs are not verified; `holdfast audit verify` does that.
+time, the page ends where that node stopped. Gaps come from failed peer calls, the device's creation time,
+`lost_logs.py`, and the chain's sequence numbers at the ends of each file. MACs are not verified; `holdfast audit
+verify` does that.
 """
 
 import asyncio
 import heapq
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol
 
 import msgspec
 
+from holdfast.core.audit.devices import TEST_S
 from holdfast.core.audit.table import Device
-from holdfast.core.audit_search.messages import OUTCOMES, Gap, GapReason, Group, Query, Result
+from holdfast.core.audit_search import lost_logs
+from holdfast.core.audit_search.lost_logs import Loss, LostLogs, Serving
+from holdfast.core.audit_search.messages import OUTCOMES, STARTS_LATER, Gap, GapReason, Group, Query, Result, shift
 from holdfast.core.audit_search.node import NodeSearch
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.records import NamespaceMetadata, metadata_path
@@ -23,6 +27,9 @@ from holdfast.storage.transaction import Transaction
 
 _GAPS_MAX = 100
 """The maximum number of gaps of one node. Further gaps are reported as one period."""
+
+_REVIEW_ONLY = (GapReason.OTHER_CLUSTERS, GapReason.NOT_RECORDED)
+"""The losses that count only where the absence of an entry is the answer. Other searches are about this cluster."""
 
 _NO_DEVICE = (
     "no audit device writes a file that can be searched: in the root namespace, run"
@@ -43,9 +50,12 @@ class Peers(Protocol):
 
 
 class ClusterSearch:
-    """Searches the audit logs of all nodes. peers: None for a node that has none."""
+    """Searches the audit logs of all nodes. peers, serving: None for a node that is not part of a cluster."""
 
-    def __init__(self, local: NodeSearch, peers: Peers | None = None) -> None:
+    def __init__(
+        self, local: NodeSearch, peers: Peers | None = None, serving: Callable[[], Serving] | None = None
+    ) -> None:
+        self._serving = serving
         self._local = local
         self._peers = peers
 
@@ -77,7 +87,12 @@ class ClusterSearch:
             for search in searches:
                 search.cancel()
         merged = await asyncio.to_thread(_merge, query, results)
-        merged.gaps = _collect_gaps(query, results, chosen.created)
+        enabled = chosen.created
+        losses: Sequence[Loss] = ()
+        if self._serving is not None and (stored := LostLogs.decode(await txn.get(lost_logs.PATH))):
+            current = stored.advance(self._serving(), query.end)  # the leader may not have noticed a change yet
+            enabled, losses = enabled or current.declared_since.get(chosen.uuid, ""), current.losses
+        merged.gaps = _collect_gaps(query, results, enabled) + _list_lost(query, losses, enabled, node)
         return merged
 
     def _choose_device(self, devices: Mapping[str, Device], path: str) -> Device | None:
@@ -127,6 +142,7 @@ def _merge(query: Query, results: Sequence[Result]) -> Result:
     """Combine the entries and the counts of several nodes."""
     merged = Result(
         nodes=[node_id for result in results for node_id in result.nodes],
+        readings=[readings for result in results for readings in result.readings],
         total=sum(result.total for result in results),
         groups_truncated=any(result.groups_truncated for result in results),
         stopped_at=max(result.stopped_at for result in results),
@@ -148,6 +164,32 @@ def _merge(query: Query, results: Sequence[Result]) -> Result:
     return merged
 
 
+def _list_lost(query: Query, losses: Sequence[Loss], enabled: str, node: str) -> list[Gap]:
+    """Return the gaps for logs that are out of reach. enabled: as for `_collect_gaps`. node: the only searched one."""
+    start = max(query.start, enabled)
+    return [
+        Gap(
+            node=loss.name if loss.reason == GapReason.REMOVED else "",
+            start=start,
+            end=min(loss.time, query.end),
+            reason=loss.reason,
+            message=lost_logs.describe_loss(loss),
+        )
+        for loss in losses
+        if start < min(loss.time, query.end)
+        and (query.filter.reads or loss.reason not in _REVIEW_ONLY)
+        and not (node and loss.reason == GapReason.REMOVED and loss.name != node)
+    ]
+
+
+def _find_late_start(query: Query, result: Result, enabled: str) -> list[Gap]:
+    """Return a gap if a node's log begins with another test entry than that of the new device."""
+    if result.first_test <= (enabled and shift(enabled, TEST_S)):
+        return []
+    reason = GapReason.MISSING_ENTRIES
+    return [Gap(node=result.nodes[0], start=query.start, end=result.first_test, reason=reason, message=STARTS_LATER)]
+
+
 def _collect_gaps(query: Query, results: Sequence[Result], enabled: str) -> list[Gap]:
     """Return the gaps within the query's period. enabled: when the device was enabled."""
     gaps: list[Gap] = []
@@ -156,7 +198,7 @@ def _collect_gaps(query: Query, results: Sequence[Result], enabled: str) -> list
         gaps.append(Gap(start=query.start, end=min(enabled, query.end), reason=GapReason.NOT_ENABLED, message=message))
     for result in results:
         own: list[Gap] = []
-        for gap in result.gaps:
+        for gap in (*result.gaps, *_find_late_start(query, result, enabled)):
             earliest = max(query.start, enabled) if gap.reason == GapReason.MISSING_ENTRIES else query.start
             if gap.end > earliest and gap.start < query.end:
                 own.append(msgspec.structs.replace(gap, start=max(gap.start, earliest), end=min(gap.end, query.end)))

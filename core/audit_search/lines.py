@@ -1,7 +1,6 @@
 """Parses audit log lines, and decides whether they match a filter."""
 
 import ipaddress
-import re
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from operator import attrgetter
@@ -176,8 +175,6 @@ class Line(msgspec.Struct, frozen=True, gc=False):
 
 parse_line: Callable[[bytes], Line] = msgspec.json.Decoder(Line).decode
 
-_find_read_paths = re.compile(rb'"operation":"read","path":"([^"]*)').findall
-
 _parse_parameters = msgspec.json.Decoder(dict[str, msgspec.Raw] | str | None).decode
 
 
@@ -216,7 +213,6 @@ GROUP_FIELDS: Mapping[str, Callable[[Line], Any]] = {
         line.response.wrap_info.awaits_approval if line.request.wrap_ttl else bool(line.response.wrap_info.ttl)
     ),
     "effect_paths": lambda line: tuple(effect.path for effect in line.effects),
-    "mount_point": attrgetter("request.mount_point"),
     "minute": lambda line: line.time[:16],
 }
 """The values by which entries can be grouped."""
@@ -232,12 +228,10 @@ class Matcher:
 
     needles: byte strings that every matching line contains. They only save parsing: a line can contain a needle
         anywhere, for example in a parameter name, so `matches` decides.
-    may_match: if set, a further check that saves parsing. It is true of every matching line.
     """
 
     def __init__(self, filter_: Filter) -> None:
         self.needles: list[bytes] = [b'{"time":"'] if filter_.type == "any" else []
-        self.may_match: Callable[[bytes], bool] | None = None
         self._conditions: list[Callable[[Line], bool]] = []
         if finds_unanswered(filter_):  # the scanner passes only those requests that have no response
             self.needles.append(b'"type":"re')
@@ -330,32 +324,11 @@ class Matcher:
         )
 
     def _require_reads(self, reads: SecretReads) -> None:
-        is_held = GROUP_FIELDS["awaits_approval"]
-
-        def is_wanted(line: Line) -> bool:
-            request = line.request
-            if request.mount_accessor not in ("", reads.accessor) or is_held(line):
-                return False
-            return reads.find_name(request.namespace.path + request.path, request.mount_point) is not None
-
-        self._conditions.append(is_wanted)
+        """Require a served request to the mount. The scanner applies the range, because it needs the name anyway."""
+        is_held, accessors = GROUP_FIELDS["awaits_approval"], ("", reads.accessor)
+        self._conditions.append(lambda line: line.request.mount_accessor in accessors and not is_held(line))
         if reads.prefix:
             self.needles.append(msgspec.json.encode(reads.prefix)[1:-1])
-        prefix, after, last = reads.prefix.encode(), reads.after.encode(), reads.last.encode() or b"\xff"
-
-        def may_be_in_range(text: bytes) -> bool:
-            """Try each end of each path as the name. UTF-8 sorts like the text that it encodes."""
-            for path in _find_read_paths(text):
-                if b"\\" in path:
-                    return True
-                name = path
-                while name := name.partition(b"/")[2]:
-                    if after < name <= last and name.startswith(prefix):
-                        return True
-            return False
-
-        if reads.after or reads.last:
-            self.may_match = may_be_in_range
 
     def _require_network(self, cidr: str) -> None:
         network = ipaddress.ip_network(cidr)

@@ -11,14 +11,14 @@ import heapq
 import os
 import re
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from time import monotonic
 
 from holdfast.core.audit_search.lines import MALFORMED, Line, parse_line
-from holdfast.core.audit_search.messages import Gap, GapReason, format_time
+from holdfast.core.audit_search.messages import STARTS_LATER, Gap, GapReason, format_time
 
 CHUNK_BYTES = 512 * 1024
 """How much is read at a time. A chunk fits the processor's cache, so searching it does not read memory again."""
@@ -142,10 +142,15 @@ class WriterLog:
     is_worker: a worker's log starts whenever the worker does, so a late first line is not a gap.
     deadline: on the monotonic clock. Raises TimeoutError if the files cannot be examined by then.
     gaps: the parts of the period for which lines are missing. They may extend beyond the period.
+    begins: the time of the oldest line; "" if that is before the period, and None if there is no line.
+    first_test: as in `Result`.
     """
 
     def __init__(self, path: Path, start: str, end: str, *, is_worker: bool, deadline: float) -> None:
+        self.path = path
         self.gaps: list[Gap] = []
+        self.begins: str | None = ""
+        self.first_test = ""
         self._start, self._end = start, end
         self._parts: list[_Part] = []
         self._current: LogFile | None = None
@@ -216,15 +221,16 @@ class WriterLog:
             if first is not None and first.time < self._start and written and written < self._start:
                 return
             newer = first or newer
+        self.begins = None if newer is None else newer.time
         if newer is None:
             if not is_worker:
                 self._add_missing(self._start, self._end, f"{paths[0].name} is missing or has no audit entries")
         elif newer.chain.seq != 1 or (is_worker and _had_predecessor(paths[-1])):
             self._add_missing(self._start, newer.time, f"the older files of {paths[0].name} were deleted or compressed")
-        elif not is_worker and newer.event != "audit_device_test":  # a device's first line on the nodes of that time
-            self._add_missing(
-                self._start, newer.time, "the log starts later: the node was not running, or its older files were lost"
-            )
+        elif not is_worker and newer.event == "audit_device_test":  # a device's first line on the nodes of that time
+            self.first_test = newer.time
+        elif not is_worker:
+            self._add_missing(self._start, newer.time, STARTS_LATER)
 
     def _report_compressed(self, path: Path) -> None:
         """Report a worker's compressed files. No line refers to them if the worker has been idle or has restarted."""
@@ -255,6 +261,20 @@ class WriterLog:
     def _add_unreadable(self, path: Path, error: OSError, start: str, end: str) -> None:
         message = f"cannot read {path.name}: {error.strerror or error}"
         self.gaps.append(Gap(start=start, end=end, reason=GapReason.UNREADABLE, message=message))
+
+
+def find_lost_workers(logs: Sequence[WriterLog], written: Mapping[int, str], start: str, end: str) -> Iterator[Gap]:
+    """Yield a gap for each worker whose files begin later than the node's own log says.
+
+    logs: the node's, then those of its workers. written: by a worker's number, a time by which it had written a line.
+    """
+    own, by_name = logs[0].path, {log.path.name: log for log in logs}
+    for worker, time in sorted(written.items()):
+        log = by_name.get(name := f"{own.stem}.worker-{worker}{own.suffix}")
+        begins = None if log is None else log.begins
+        if (begins is None or begins > time) and not (log and log.gaps):
+            message = f"files of {name} were deleted"
+            yield Gap(start=start, end=begins or end, reason=GapReason.MISSING_ENTRIES, message=message)
 
 
 def _had_predecessor(path: Path) -> bool:

@@ -16,6 +16,8 @@ OUTCOME_UNKNOWN = "OUTCOME_UNKNOWN"
 
 HASH_PREFIX = "hmac-sha256:"
 
+STARTS_LATER = "the log starts later: the node was not running, or its older files were lost"
+
 GROUPS_MAX = 20_000
 """The maximum number of groups that one node counts for one grouping."""
 
@@ -47,9 +49,12 @@ class SecretReads(_Message, kw_only=True, forbid_unknown_fields=True):
         for route in self.routes:
             if path.startswith(mount + route):
                 name = path[len(mount) + len(route) :]
-                is_in_range = name > self.after and (not self.last or name <= self.last)
-                return name if is_in_range and name.startswith(self.prefix) else None
+                return name if self.selects(name) else None
         return None
+
+    def selects(self, name: str) -> bool:
+        """Return whether a name is in the range."""
+        return name > self.after and (not self.last or name <= self.last) and name.startswith(self.prefix)
 
 
 class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -68,7 +73,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     accessor, token: hashes.
     network: a CIDR block.
     policy: the name of a policy that the caller had, or was limited by.
-    reads: also excludes the requests that were only held for approval.
+    reads: also excludes the requests that were only held for approval. The result then has only `readings`.
     """
 
     namespace: str = ""
@@ -115,7 +120,7 @@ class Query(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=Tr
     @property
     def counts(self) -> bool:
         """Whether the whole period must be scanned, because the matching entries are counted."""
-        return bool(self.interval_s or self.groupings)
+        return bool(self.interval_s or self.groupings or self.filter.reads)
 
 
 class Entry(_Message, kw_only=True):
@@ -149,6 +154,17 @@ class Group(_Message, kw_only=True, array_like=True):
     last: str
 
 
+class Readings(_Message, kw_only=True):
+    """Who read which secrets on one node. Groups would repeat each path and each reader, and not fit one message.
+
+    readers: the entity ID, the display name and the policies of each.
+    secrets: by name, each reader's position in `readers`, its number of reads and the time of its last.
+    """
+
+    readers: list[tuple[str, str, tuple[str, ...]]] = []
+    secrets: dict[str, list[tuple[int, int, str]]] = {}
+
+
 class GapReason(enum.StrEnum):
     """Why a result may lack entries."""
 
@@ -164,6 +180,9 @@ class GapReason(enum.StrEnum):
     TIME_LIMIT = "time_limit"
     TOO_MANY_READERS = "too_many_readers"
     OTHER_CLUSTERS = "other_clusters"
+    REMOVED = "removed"
+    RESTORED = "restored"
+    NOT_RECORDED = "not_recorded"
 
 
 class Gap(_Message, kw_only=True):
@@ -184,9 +203,12 @@ class Result(_Message, kw_only=True):
     total: the number of matching entries, if the query counts.
     buckets: the count for each of OUTCOMES, by the Unix time at which the bucket starts.
     groups: the groups of each of the query's groupings.
-    groups_truncated: some entries are in no group, because there were too many groups.
+    readings: those of each node, if the filter has `reads`.
+    groups_truncated: some entries are in no group or in no reading, because there were too many.
     stopped_at: if time ran out, the time since which all entries were examined; otherwise "".
     has_unanswered: requests without a response were searched too. False from a node that runs 0.3.
+    first_test: the time of the test entry with which a node's log begins, if the search reached one. That is a gap
+        unless the device was enabled then, which the scanner does not know.
     """
 
     nodes: list[str] = []
@@ -194,9 +216,11 @@ class Result(_Message, kw_only=True):
     total: int = 0
     buckets: dict[int, list[int]] = {}
     groups: list[list[Group]] = []
+    readings: list[Readings] = []
     groups_truncated: bool = False
     stopped_at: str = ""
     has_unanswered: bool = False
+    first_test: str = ""
     gaps: list[Gap] = []
 
 

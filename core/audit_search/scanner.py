@@ -14,6 +14,7 @@ promptly, and the scan starts 5 s after the period (100 s for request lines).
 import contextlib
 import heapq
 import os
+import re
 import sys
 from collections.abc import Iterator
 from datetime import datetime
@@ -32,7 +33,7 @@ from holdfast.core.audit_search.lines import (
     is_vault_entry,
     parse_line,
 )
-from holdfast.core.audit_search.log_files import WriterLog, last_write_time, list_writers
+from holdfast.core.audit_search.log_files import WriterLog, find_lost_workers, last_write_time, list_writers
 from holdfast.core.audit_search.messages import (
     GROUPS_MAX,
     OUTCOME_UNKNOWN,
@@ -42,8 +43,10 @@ from holdfast.core.audit_search.messages import (
     GapReason,
     Group,
     Query,
+    Readings,
     Result,
     ScanJob,
+    SecretReads,
     shift,
 )
 from holdfast.core.audit_search.unanswered import TIME, Unanswered
@@ -56,6 +59,12 @@ _DISORDER_S = 1.0
 
 _GROUP_BYTES_MAX = 3840 * 1024
 """The maximum size of all groups. A result must fit a message between nodes, which has at most 4 MiB."""
+
+_READING_BYTES = 44
+"""The most that one reader's reads of one secret add to a result."""
+
+_WORKER_CHAIN = re.compile(rb'^\{"time":"([^"]{30})","type":"event",[^{]*\{"chain":"[^"]*/worker-([0-9]+)"')
+"""The start or the end of a worker's chain, in the node's own log."""
 
 _NEEDLE_CHOICE_CHUNKS = 64
 """The rarest needle is chosen again after this many chunks."""
@@ -116,13 +125,51 @@ class _Collector:
         return self._result
 
 
+class _ReadCollector:
+    """Counts each reader's reads of each secret."""
+
+    def __init__(self, query: Query, reads: SecretReads) -> None:
+        self.oldest_needed = query.start
+        self._reads = reads
+        self._readers: dict[tuple[str, str, tuple[str, ...]], int] = {}
+        self._secrets: dict[str, dict[int, tuple[int, int, str]]] = {}
+        self._bytes = 0
+
+    def add(self, line: Line, _text: bytes) -> None:
+        """Add a matching line, if its secret is in the range."""
+        request, auth = line.request, line.auth
+        name = self._reads.find_name(request.namespace.path + request.path, request.mount_point)
+        if name is None or self._bytes > _GROUP_BYTES_MAX:
+            return
+        if (reader := self._readers.get(key := (auth.entity_id, auth.display_name, line.policies))) is None:
+            reader = self._readers[key] = len(self._readers)
+            self._bytes += len(msgspec.msgpack.encode(key))
+        if (readings := self._secrets.get(name)) is None:
+            readings = self._secrets[name] = {}
+            self._bytes += len(msgspec.msgpack.encode((name, ())))
+        if (known := readings.get(reader)) is None:
+            readings[reader] = reader, 1, line.time
+            self._bytes += _READING_BYTES
+        else:
+            readings[reader] = reader, known[1] + 1, max(known[2], line.time)
+
+    def finish(self) -> Result:
+        """Return the result, without gaps."""
+        secrets = {name: list(readings.values()) for name, readings in self._secrets.items()}
+        readings = Readings(readers=list(self._readers), secrets=secrets)
+        return Result(readings=[readings], groups_truncated=self._bytes > _GROUP_BYTES_MAX)
+
+
 class _Scan:
     """One search of the logs of all writers."""
 
     def __init__(self, job: ScanJob) -> None:
         self._job, self._query = job, job.query
         self._matcher = Matcher(job.query.filter)
-        self._collector = _Collector(job.query)
+        reads = job.query.filter.reads
+        self._collector = _Collector(job.query) if reads is None else _ReadCollector(job.query, reads)
+        self._workers: dict[int, str] = {}
+        """By a worker's number, the earliest time at which the node's log shows that it had written a line."""
         self._needle, self._chunks = b"", 0
         self._damaged = 0
         self._unanswered = Unanswered(REQUEST_DELAY_S) if finds_unanswered(job.query.filter) else None
@@ -136,8 +183,9 @@ class _Scan:
                 stack.callback(logs[-1].close)
             stopped_at = self._scan(logs)
         result = self._collector.finish()
-        result.stopped_at = stopped_at
+        result.stopped_at, result.first_test = stopped_at, logs[0].first_test
         result.gaps = [gap for log in logs for gap in log.gaps]
+        result.gaps += find_lost_workers(logs, self._workers, query.start, query.end)
         if self._damaged:
             message = f"{self._damaged} damaged lines were skipped: run `holdfast audit verify` on this node's files"
             result.gaps.append(Gap(start=query.start, end=query.end, reason=GapReason.UNREADABLE, message=message))
@@ -163,6 +211,8 @@ class _Scan:
                 del unread_until[chunks]
                 continue
             self._search_chunk(*chunk)
+            if query.counts:
+                self._note_workers(*chunk)
             if written := last_write_time(*chunk):
                 with contextlib.suppress(ValueError):  # a damaged line
                     unread_until[chunks] = shift(written, _DISORDER_S)
@@ -173,12 +223,20 @@ class _Scan:
         for text in self._unanswered.take(since) if self._unanswered is not None else ():
             self._collect(text, default_error=OUTCOME_UNKNOWN)
 
+    def _note_workers(self, data: bytes, begin: int, end: int) -> None:
+        while (found := data.rfind(b'"event":"worker_chain_', begin, end)) >= 0:
+            end = data.rfind(b"\n", begin, found) + 1 or begin  # the start of this line
+            if match := _WORKER_CHAIN.match(data[end : data.find(b"\n", found)]):
+                time, worker = match[1].decode(errors="replace"), int(match[2])
+                if time >= self._query.start:
+                    self._workers[worker] = min(time, self._workers.get(worker, time))
+
     def _search_chunk(self, data: bytes, begin: int, end: int) -> None:
         """Parse the lines that contain the needle, last first, and collect those that match."""
         if self._chunks % _NEEDLE_CHOICE_CHUNKS == 0:
             self._needle = min(self._matcher.needles, key=lambda needle: (data.count(needle), -len(needle)))
         self._chunks += 1
-        needle, unanswered, may_match = self._needle, self._unanswered, self._matcher.may_match
+        needle, unanswered = self._needle, self._unanswered
         skip_requests, until = self._query.filter.type in ("response", "event"), self._query.end.encode()
         while (found := data.rfind(needle, begin, end)) >= 0:
             end = data.rfind(b"\n", begin, found) + 1 or begin  # the start of this line
@@ -192,8 +250,7 @@ class _Scan:
                 unanswered.add_response(text)
                 if text[TIME] >= until:
                     continue
-            if may_match is None or may_match(text):
-                self._collect(text)
+            self._collect(text)
 
     def _collect(self, text: bytes, default_error: str = "") -> None:
         query = self._query

@@ -29,6 +29,7 @@ def build_audit(base: BaseParts, consensus: ConsensusParts, host: Host) -> Audit
         runtime=base.runtime,
         calls=base.network,
         settings=device_settings(config.audit, config.node_id, base.own_paths, config.data_dir),
+        other_clusters=lambda: consensus.replication.source.lease_queries.clusters(),
     )
     consensus.raft.test_audit = auditing.fitness.test_members
     disk = host.watch_disk(config, base.stores, auditing, consensus.instrumented)

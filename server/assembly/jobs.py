@@ -40,6 +40,7 @@ def list_jobs(
         Job("certificates", base.certificates.step),
         Job("certificate files", base.certificates.reload_if_changed),
         Job("versions", unless_secondary(leader.versions.step)),
+        Job("lost audit logs", unless_secondary(audit.auditing.lost_logs.step, shared=False)),
         *leader.snapshots.list_jobs(),
         Job("feature level floor", consensus.feature_level.raise_to_floor),
         Job("feature level", consensus.replication.idle_unless_replicating(consensus.feature_level.step)),

@@ -15,9 +15,11 @@ from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.audit.devices import TEST_S, AuditDevices, enabled_devices
 from holdfast.core.audit.table import TABLE_PATH, Device, select_recording
 from holdfast.core.audit_search.cluster import ClusterSearch
+from holdfast.core.audit_search.lost_logs import Serving
 from holdfast.core.audit_search.node import NodeSearch
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.audit.fitness import AuditFitness
+from holdfast.server.audit.lost_logs import LostLogsRecorder
 from holdfast.server.audit.search import SearchPeers
 from holdfast.server.audit.settings import DeviceSettings
 from holdfast.server.audit.successor_check import SuccessorCheck
@@ -41,7 +43,10 @@ class _Test(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Auditing:
-    """The audit devices of one node. barrier: returns the unsealed barrier, or raises Sealed."""
+    """The audit devices of one node. barrier: returns the unsealed barrier, or raises Sealed.
+
+    other_clusters: returns the other clusters that serve requests, as `Serving.clusters`.
+    """
 
     def __init__(
         self,
@@ -53,7 +58,9 @@ class Auditing:
         runtime: Runtime,
         calls: PeerCalls,
         settings: DeviceSettings,
+        other_clusters: Callable[[], Mapping[str, str]] = dict,
     ) -> None:
+        self._other_clusters = other_clusters
         self._node_id = node_id
         self._calls = calls
         serve_member(calls, TEST_CALL, self._serve_test, runtime.on_fatal)
@@ -75,7 +82,8 @@ class Auditing:
             drain=self.devices.drain,
         )
         peers = SearchPeers(self._local_search, calls, self._other_members, runtime.on_fatal)
-        self.search = ClusterSearch(self._local_search, peers)
+        self.search = ClusterSearch(self._local_search, peers, self._describe_serving)
+        self.lost_logs = LostLogsRecorder(self._describe_serving, consensus, barrier, runtime)
         self._metrics = metrics
         self._consensus = consensus
         self._barrier = barrier
@@ -143,6 +151,15 @@ class Auditing:
 
     def _other_members(self) -> list[str]:
         return sorted({peer.member.node_id for peer in self._consensus.status().peers} - {self._node_id})
+
+    def _describe_serving(self) -> Serving:
+        status = self._consensus.status()
+        return Serving(
+            history=f"{status.history_id}/{status.restored_index}",
+            nodes=frozenset(peer.member.node_id for peer in status.peers),
+            clusters=dict(self._other_clusters()),
+            declared=frozenset(declared.device.uuid for declared in self.devices.declared.values()),
+        )
 
     def _device_failed(self, device: str, error: str) -> None:
         self._metrics.audit_failure(device, error)

@@ -65,6 +65,20 @@ def test_audit_search_covers_all_nodes_and_reports_unreachable_ones(tmp_path: Pa
         assert rows["secret/billing/db"] == ("read", "token-web (3)")
         assert rows["secret/billing/idle"] == rows["'=formula"] == ("unused", "")
 
+        holdfast("auth enable userpass")
+        holdfast("write auth/userpass/users/ann token_policies=billing password=-", stdin="correct-horse")
+        ann = holdfast.json("write auth/userpass/login/ann password=-", stdin="correct-horse")["auth"]
+        holdfast(f"write identity/entity/id/{ann['entity_id']} name=ann@example.com")
+        holdfast("kv get secret/other", HOLDFAST_TOKEN=ann["client_token"], code=2)
+        found = holdfast.json("audit search -person=ann@example.com -path=secret/other")
+        assert {entry["readable_name"] for entry in found["entries"]} == {"ann@example.com"}
+        allowed = holdfast("policy who-can -person=ann@example.com secret/billing")
+        assert ann["accessor"] in allowed
+        assert auth["accessor"] not in allowed
+        denied = holdfast.run("policy why-denied -person=ann secret/other")
+        assert "DENIED" in denied.out
+        assert "the token of ann@example.com" in denied.err
+
         leader = running.cluster.wait_serving()
         other = next(node for node in nodes if node is not leader)
 
@@ -80,6 +94,16 @@ def test_audit_search_covers_all_nodes_and_reports_unreachable_ones(tmp_path: Pa
         assert [secret["usage"] for secret in report["secrets"]] == ["read", "unknown"]
         other.start()
         eventually(lambda: gap() == ["sealed"], "the restarted node is reported as sealed")
+
+        at_leader = f"-address={leader.api_address}"
+        holdfast(f"operator raft remove-peer -yes {at_leader} {other.node_id}")
+        assert gap() == ["removed"]
+        report = holdfast.json(f"report secret/billing -since={since} {at_leader}")
+        assert [secret["usage"] for secret in report["secrets"]] == ["read", "unknown"]
+
+        (tmp_path / f"{leader.node_id}.worker-1.log").unlink()
+        report = holdfast.json(f"report secret/billing -since={since} {at_leader}")
+        assert (leader.node_id, "missing_entries") in [(gap["node"], gap["reason"]) for gap in report["gaps"]]
 
 
 @pytest.mark.exhaustive

@@ -82,6 +82,9 @@ GATED: dict[str, str] = {
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
 SEPARATE: dict[str, str] = {
+    "core.audit_search.lost_logs:Loss": "only in LostLogs",
+    "core.audit_search.lost_logs:LostLogs": "local/lost-logs, which only adds gaps to a search",
+    "core.audit_search.lost_logs:Serving": "only in LostLogs",
     "core.plugin.internal.provider_accounts:ProviderAccount": "ids/ of a mount, which the release does not read",
     "core.plugin.internal.provider_accounts:ReportedAccount": "text under a new key of a token's `renewal_data`",
     "core.leases.remnants:Remnant": "local/removal-state/remnants/, which only adds to a status",
@@ -104,6 +107,8 @@ NOT_STORED: set[str] = {
     "core.audit_search.lines:_Request",
     "core.audit_search.lines:_WrapInfo",
     "core.audit_search.messages:Filter",
+    "core.audit_search.messages:Readings",
+    "core.audit_search.messages:Result",
     "core.audit_search.messages:SecretReads",
     "core.mounts.purge_protection:_Protection",
     "core.pipeline.response_codec:_EncodedResponse",

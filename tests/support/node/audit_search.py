@@ -13,6 +13,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.audit_search.cluster import ClusterSearch, Peers
+from holdfast.core.audit_search.lost_logs import Serving
 from holdfast.core.audit_search.messages import Result, ScanJob
 from holdfast.core.audit_search.node import NodeSearch, Scan
 from holdfast.core.audit_search.scanner import scan
@@ -35,7 +36,8 @@ class AuditedNode(CoreNode):
         types = {"file": FileDevice()}
         self.devices = AuditDevices(types, node_id="node-1", runtime=Runtime(wall_clock=lambda: self.time))
         self.local_search = NodeSearch("node-1", types, self._begin, scanner, drain=self.devices.drain)
-        search = ClusterSearch(self.local_search, peers)
+        self.serving = Serving(history="first", nodes=frozenset({"node-1"}))
+        search = ClusterSearch(self.local_search, peers, lambda: self.serving)
         mounts = (*audit_mounts(self.devices), *system)
         super().__init__(audit=self.devices, audit_search=search, system=mounts, **settings)
 

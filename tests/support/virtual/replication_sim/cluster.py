@@ -41,6 +41,7 @@ _UNUSED_JOBS = (
     "disk",
     "certificates",
     "versions",
+    "lost audit logs",
     "feature level",
     "addresses",
     "loaded snapshots",

@@ -4,15 +4,21 @@ import json
 import time
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
+from msgspec.structs import replace
 from support.access_cases.apis import APIS
 from support.access_cases.cases import Probe
-from support.node.audit_search import AuditedNode, audited_node, rule
+from support.node.audit_search import AuditedNode, audited_node, rule, scan_inline
 
 from holdfast.client.access_review import PATH, join_pages
 from holdfast.core.audit_search import scanner
+from holdfast.core.audit_search.messages import Result, ScanJob
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
+from holdfast.server.audit.lost_logs import LostLogsRecorder
+from holdfast.server.members.version_history import VersionHistory
+from holdfast.storage.transaction import Transaction
 
 SECRET = {"data": {"key": "value"}}
 APPROVAL = 'control_group = { factor "ops" { identity { group_names = ["ops"] approvals = 1 } } }'
@@ -142,7 +148,7 @@ async def test_a_period_before_the_log_is_unknown_and_a_moved_mount_keeps_its_re
 
 
 async def test_a_page_shrinks_until_its_readers_fit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(scanner, "GROUPS_MAX", 2)
+    monkeypatch.setattr(scanner, "_GROUP_BYTES_MAX", 120)
     async with audited_node(tmp_path) as node:
         start = node.now
         for name in "abcdef":
@@ -151,6 +157,105 @@ async def test_a_page_shrinks_until_its_readers_fit(tmp_path: Path, monkeypatch:
         report = await review(node, "secret", start=start)
         assert report["complete"]
         assert [secret["usage"] for secret in report["secrets"]] == ["read"] * 6
+
+
+async def test_all_pages_share_one_search_and_the_next_review_searches_again(tmp_path: Path) -> None:
+    jobs = []
+
+    async def scan(job: ScanJob) -> Result:
+        jobs.append(job)
+        return await scan_inline(job)
+
+    async with audited_node(tmp_path, scanner=scan) as node:
+        period = {"start": node.now, "end": "2099-01-01T00:00:00Z", "limit": 2}
+        for name in "abcde":
+            await node.ask("update", f"secret/data/{name}", SECRET)
+        await node.analyze("folder", path="secret", **period)  # abandoned
+        for name in "ace":
+            await node.ask("read", f"secret/data/{name}")
+        report = await review(node, "secret", **period)
+        assert [secret["usage"] for secret in report["secrets"]] == ["read", "unused", "read", "unused", "read"]
+        assert len(jobs) == 2
+
+
+async def record_lost_logs(node: AuditedNode) -> None:
+    await LostLogsRecorder(lambda: node.serving, node.consensus, node.open_barrier, node.runtime).step()
+
+
+async def find_reasons(node: AuditedNode, start: str) -> tuple[set[str], list[str]]:
+    """Return the usages in a review of secrets that were not read here, and the reasons of its gaps."""
+    report = await review(node, "secret", start=start)
+    return {one["usage"] for one in report["secrets"] + report["grants"]}, [gap["reason"] for gap in report["gaps"]]
+
+
+@pytest.mark.parametrize(
+    ("before", "reason"),
+    [
+        ({"nodes": frozenset({"node-1", "node-2"})}, "removed"),
+        ({"clusters": {"id": "the secondary west"}}, "other_clusters"),
+        ({"history": "of the snapshot"}, "restored"),
+    ],
+)
+async def test_nothing_is_unused_while_a_lost_log_may_have_a_read(
+    tmp_path: Path, before: dict[str, Any], reason: str
+) -> None:
+    async with audited_node(tmp_path) as node:
+        start, today = node.now, node.serving
+        await node.ask("update", "secret/data/db", SECRET)
+        node.serving = replace(today, **before)
+        await record_lost_logs(node)
+        assert await find_reasons(node, start) == ({"unused"}, [])
+
+        node.serving = today
+        assert await find_reasons(node, start) == ({"unknown"}, [reason])  # before the leader has noticed
+        await record_lost_logs(node)
+        noticed = node.now
+        assert await find_reasons(node, start) == ({"unknown"}, [reason])
+        assert await find_reasons(node, noticed) == ({"unused"}, [])
+
+
+async def test_nothing_is_unused_while_another_cluster_serves_reads(tmp_path: Path) -> None:
+    async with audited_node(tmp_path) as node:
+        start = node.now
+        await node.ask("update", "secret/data/db", SECRET)
+        node.other_clusters = Mock(clusters=lambda: {"id": "the secondary west"})
+        assert await find_reasons(node, start) == ({"unknown"}, ["other_clusters"])
+
+
+async def test_the_time_before_an_upgrade_is_unknown_only_to_a_review(tmp_path: Path) -> None:
+    async with audited_node(tmp_path) as node:
+        start = node.now
+        await node.ask("update", "secret/data/db", SECRET)
+        await VersionHistory("0.9.0", node.consensus, node.open_barrier, node.runtime).step()
+        await record_lost_logs(node)
+        assert await find_reasons(node, start) == ({"unknown"}, ["not_recorded"])
+        assert (await node.search(start=start))["complete"]
+
+
+async def test_the_time_before_a_device_returned_to_node_yaml_is_unknown(tmp_path: Path) -> None:
+    async with audited_node(tmp_path) as node:
+        start = node.now
+        await node.ask("update", "secret/data/db", SECRET)
+        (device,) = (await node.local_search.devices(Transaction(node.consensus, node.open_barrier()))).values()
+        declared = {"file/": replace(device, created="")}
+        node.local_search.devices = AsyncMock(return_value=declared)  # type: ignore[method-assign]
+        for uuids in ([device.uuid], [], [device.uuid]):
+            node.serving = replace(node.serving, declared=frozenset(uuids))
+            await record_lost_logs(node)
+        assert await find_reasons(node, start) == ({"unknown"}, ["not_enabled"])
+
+
+async def test_a_log_that_begins_again_with_a_test_entry_is_a_gap(tmp_path: Path) -> None:
+    async with audited_node(tmp_path) as node:
+        start = node.now
+        await node.ask("update", "secret/data/db", SECRET)
+        await node.ask("read", "secret/data/db")
+        node.devices.sealed("restart")
+        await node.devices.close()
+        (tmp_path / "audit.log").unlink()
+        node.time += 60
+        assert await node.devices.can_record(Transaction(node.consensus, node.open_barrier()))
+        assert await find_reasons(node, start) == ({"unknown"}, ["missing_entries"])
 
 
 async def test_a_review_needs_the_right_to_search_the_audit_log() -> None:
