@@ -137,6 +137,7 @@ def apply(
         raise click.UsageError("-id already selects the changes: omit PATH.")
     if not all(map(_ID.fullmatch, ids)):
         raise click.UsageError("-id is empty or malformed: pass the IDs of changes from `unsent list`.")
+    _reject_earlier_release(app)
     skipped = _find_skipped(app, skip)
     parameters: dict[str, Any] = {"path": path, "force": force} | ({"recover_as": recover_as} if recover_as else {})
     if ids:
@@ -190,6 +191,15 @@ def discard(app: App, yes: bool) -> None:  # noqa: FBT001
     app.print_message("The unsent changes were discarded.")
 
 
+def _reject_earlier_release(app: App) -> None:
+    """Such a node ignores `ids` and `skip`, and applies changes of access that nobody has selected."""
+    if any("effect" not in change for change in _read(app, {"limit": 1})["changes"]):
+        raise FailedPrecondition(
+            "the node runs an earlier release, which would apply changes that you have not selected: upgrade this"
+            " cluster first, or use the command of that release"
+        )
+
+
 def _find_skipped(app: App, selectors: Sequence[str]) -> list[Mapping[str, Any]]:
     """Return the changes that `-skip` names. A path leaves out the pending ones, which may be revocations."""
     names = [name.strip() for selector in selectors for name in selector.split(",")]
@@ -212,7 +222,7 @@ def _apply(app: App, requests: Sequence[Mapping[str, Any]], preview: Mapping[str
         while result["more"]:
             result = _write(app, parameters)
             applied += result["applied"]
-    result = _select_fields({**(preview or result), "applied": applied, "remaining": result["remaining"]})
+    result = _select_fields({**(preview or result), "applied": applied, "remaining": result.get("remaining", 0)})
     app.print_target()
     app.show_data(result, lambda: f"Changes re-applied: {len(applied)}.\n{_describe_rest(result)}")
     if result["remaining"]:
@@ -283,7 +293,9 @@ def _compare(primary: Mapping[str, Any], unsent_side: Mapping[str, Any]) -> str:
 
 
 def _select_fields(result: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: result[name] for name in ("applied", "skipped", "skipped_count", "remaining")}
+    return {name: result[name] for name in ("applied", "skipped", "skipped_count")} | {
+        "remaining": result.get("remaining", 0)
+    }
 
 
 def _list(title: str, changes: Sequence[Mapping[str, Any]]) -> str:
@@ -291,7 +303,7 @@ def _list(title: str, changes: Sequence[Mapping[str, Any]]) -> str:
 
 
 def _describe_rest(result: Mapping[str, Any]) -> str:
-    if not result["remaining"]:
+    if not result.get("remaining"):
         return "No change remains."
     summary = f"Changes that remain: {result['remaining']}. Decide each in `unsent list` with -force or -skip."
     return f"{summary}\n\n{_table(_removals_first(result['skipped']))}" if result["skipped"] else summary
@@ -317,7 +329,7 @@ def _table(changes: Sequence[Mapping[str, Any]]) -> str:
                 "Path": change["path"],
                 "Kind": change["kind"],
                 "Action": change["action"],
-                "Effect": change["effect"],
+                "Effect": change.get("effect", ""),
                 "Name": change.get("name", ""),
                 "Time": _format_time(change),
                 "ID": change.get("id", ""),
