@@ -17,6 +17,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import NewLease, StorageView
 from holdfast.core.plugin.internal.context import Compute, inline
+from holdfast.core.plugin.internal.endings import Ending
 from holdfast.core.plugin.internal.error_kinds import EXPLAINED
 from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.leasing import (
@@ -171,6 +172,7 @@ class LeaseHooks:
             ttl_s=entry.ttl_s,
             mount_uuid=entry.mount,
             mount_view=entry.mount_view,
+            has_expired=entry.ending is Ending.EXPIRY,
         )
 
     async def _call[C, R](

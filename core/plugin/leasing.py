@@ -68,6 +68,8 @@ class LeaseContext:
     """For `renew`, that of the request."""
     report_remnant: ReportRemnant = field(default=lambda _what, _remedy, _lifetime_s: None, repr=False)
     """For a revocation. For the core's own engines only."""
+    has_expired: bool = False
+    """For a revocation, whether the lease or its token has only expired."""
 
 
 class RenewalRejected(FailedPrecondition):

@@ -59,6 +59,10 @@ class Removal(Redacted, frozen=True, kw_only=True):
         """The name of its records."""
         return f"{self.namespace_id}.{self.entity_id}"
 
+    def with_further_run(self, random: str) -> Removal:
+        """Return the same request with a run that continues the counts of this one."""
+        return msgspec.structs.replace(self, run=f"{_first_run(self.run)}.{random}")
+
 
 class Phase(enum.StrEnum):
     """How far a cluster has come."""
@@ -70,7 +74,7 @@ class Phase(enum.StrEnum):
 
 
 class Progress(Redacted, frozen=True, kw_only=True):
-    """What this cluster has done for one run. The counts change in the write that revokes."""
+    """What this cluster has done for one request. The counts change in the write that revokes."""
 
     run: str
     phase: Phase = Phase.SCANNING
@@ -133,7 +137,11 @@ def save_removal(txn: Transaction, removal: Removal) -> None:
 async def load_progress(txn: Transaction, removal: Removal) -> Progress:
     """Return this cluster's progress with the removal's current run. Raises BadRecord."""
     stored = decode_record(await txn.get(_progress_path(removal)), Progress, "the progress of a person's removal")
-    return stored if stored is not None and stored.run == removal.run else Progress(run=removal.run)
+    if stored is None or _first_run(stored.run) != _first_run(removal.run):
+        return Progress(run=removal.run)
+    if stored.run == removal.run:
+        return stored
+    return msgspec.structs.replace(stored, run=removal.run, phase=Phase.SCANNING, scanned=0, unreadable=0)
 
 
 def save_progress(txn: Transaction, removal: Removal, progress: Progress) -> None:
@@ -162,6 +170,10 @@ async def is_confirmed(txn: Transaction, removal: Removal, cluster_id: str) -> b
 def confirm(txn: Transaction, removal: Removal, cluster_id: str) -> None:
     """Tell the other clusters that this one has completed the removal's current run."""
     txn.put(_confirmation_path(removal, cluster_id), removal.run.encode())
+
+
+def _first_run(run: str) -> str:
+    return run.partition(".")[0]
 
 
 def _created_path(removal: Removal, cluster_id: str) -> str:

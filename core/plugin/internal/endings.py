@@ -8,6 +8,7 @@ credential             view                     name
 token, access key      its token store          id/<hash>
 lease                  local/lease              `LeaseEntry.ref`
 secret ID              the storage that has it  secret/<uuid>/id/<hash>
+certificate            its mount                cert/<serial>, and only if its lease expired
 """
 
 import enum

@@ -18,6 +18,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin.internal.endings import Ending, find_ending
 from holdfast.core.plugin.names import paced
 from holdfast.core.recovery.unsent.change import MAYBE_CHANGED_AT_PRIMARY, NO_KIND, Plan, plan_records
+from holdfast.core.recovery.unsent.decisions import lease_marker
 from holdfast.core.recovery.unsent.retained import Retained
 from holdfast.core.scheduling.throttle import throttle
 from holdfast.core.tokens import entries as token_entries
@@ -179,7 +180,7 @@ async def plan_lease(
             force = any(job.force for job in covering)
             ours = replace(ours, state=lease_entries.LeaseState.REVOKING, due=now, force=force, explicit=True)
         ours = await adopt_lease(txn, ours)
-        if ours is None:
+        if ours is None or (present is None and await txn.get(lease_marker(retained, ours.ref)) is not None):
             return None
     if ours == present or (present is not None and present.state is not held):
         return None
@@ -190,6 +191,7 @@ async def plan_lease(
             leases.remove(view, present)
         if ours is not None:
             leases.add(view, ours)
+            txn.put(lease_marker(retained, ours.ref), b"")
 
     if ours is not None and ours.state is held:
         if present is not None:

@@ -1,6 +1,7 @@
 """Remembers the rows that an operator has skipped or forced, so that they are no longer undecided.
 
 local/applied/<digest of the retained data>/<ID of the row>   a `Decision`
+local/applied/<digest of the retained data>/lease-<ref>       empty; the primary has received this lease
 
 It is a local record, because only the cluster that retains the changes reads it.
 """
@@ -33,6 +34,11 @@ async def load_decision(txn: Transaction, change: Change) -> Decision | None:
 def save_decision(txn: Transaction, change: Change, decision: Decision) -> None:
     """Store the decision about a row."""
     txn.put(f"{_folder(change.retained)}/{change.id}", decision.encode())
+
+
+def lease_marker(retained: Retained, ref: str) -> str:
+    """Return the path of the record that keeps an applied lease from being listed again after it has ended."""
+    return f"{_folder(retained)}/lease-{ref}"
 
 
 async def prune_some(txn: Transaction, retained: Retained) -> bool:

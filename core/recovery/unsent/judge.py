@@ -12,9 +12,15 @@ from holdfast.storage.transaction import Transaction
 
 
 class Judge:
-    """Plans changes without `force`."""
+    """Plans changes without `force`.
 
-    def __init__(self, changes: Sequence[Change], begin: Callable[[], Transaction]) -> None:
+    is_applying: whether a pending change counts as undecided, because the apply has not selected it.
+    """
+
+    def __init__(
+        self, changes: Sequence[Change], begin: Callable[[], Transaction], *, is_applying: bool = False
+    ) -> None:
+        self._is_applying = is_applying
         self._changes = changes
         self._begin = begin
         self._undecided: dict[str, Change] | None = None
@@ -52,6 +58,6 @@ class Judge:
                 continue
             plan = await self._plan_undecided(change)
             is_issue = plan is not None and plan.action == "write" and change.kind in ("token", "secret_id")
-            if plan is not None and plan.status != "pending" and not is_issue:
+            if plan is not None and (self._is_applying or plan.status != "pending") and not is_issue:
                 found[change.restricts] = change
         return found

@@ -164,7 +164,8 @@ class MergedArea:
     ) -> Plan | None:
         """Plan the permitted steps of one object. Each other step is a conflict, or blocks it."""
         markers = MergeMarkers(self._area, changed) if rule.marks_adoption else None
-        unforced = {Step.ADOPT: rule.adopts_unforced, Step.RETIRE: rule.retires_unforced}
+        has_expired = find_ending(self._retained.entries, self._area, changed.path) is Ending.EXPIRY
+        unforced = {Step.ADOPT: rule.adopts_unforced, Step.RETIRE: rule.retires_unforced and not has_expired}
         context = replace(
             self._context,
             mount_options=mount_options or {},
@@ -178,6 +179,8 @@ class MergedArea:
         if markers is not None and merged.taken:
             merged.pages[-1].writes.update(markers.encode(step for step, _ in merged.taken))
         plan = _to_plan(rule, changed, merged, context)
+        if plan is not None and plan.conflict and has_expired:  # someone may have revoked it again afterwards
+            plan.conflict = "its lease or its token expired at the former primary, and may be valid at the primary"
         if find_obstacle is not None and (obstacle := await find_obstacle(merged.ciphertexts, txn)):
             return replace(plan or Plan("write", "nothing"), blocked=obstacle, pages=())
         return plan

@@ -9,8 +9,6 @@ from datetime import UTC, datetime
 from itertools import batched
 from typing import Any
 
-from msgspec import structs
-
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used, mount_table
@@ -204,7 +202,7 @@ class UnsentChanges:
                 selected = [
                     one async for one in paced(selected) if not await decisions.load_decision(self._begin(), one)
                 ]
-            judge = None if force else Judge(changes, self._begin)
+            judge = None if force else Judge(changes, self._begin, is_applying=True)
             await self._apply_all([one for one in selected if one.turn is not Turn.SECRET], judge, result)
             await self._apply_all([one for one in selected if one.turn is Turn.SECRET], judge, result)
             applied = {row["id"] for row in result.applied} if force else ()
@@ -237,7 +235,7 @@ class UnsentChanges:
             return
         async for removal in list_removals(self._begin(), None if None in times else min(filter(None, times))):
             if await load_removal(txn := self._begin(), removal.key) == removal:  # otherwise it runs again anyway
-                save_removal(txn, structs.replace(removal, run=self._random_bytes(8).hex()))
+                save_removal(txn, removal.with_further_run(self._random_bytes(8).hex()))
                 await self._commit(txn.batch())
 
     async def _apply_all(self, changes: Sequence[Change], judge: Judge | None, result: ApplyResult) -> None:

@@ -9,6 +9,7 @@ from holdfast.common.certificates.x509_reader import parse_certificate
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.endings import Ending, note_ending
 from holdfast.core.plugin.internal.replicas import read_without_retries
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import scan
@@ -126,6 +127,8 @@ async def revoke_leased_certificate(context: LeaseContext, view: StorageView) ->
     record = await records.find(view, f"certs/{context.private['serial']}", Certificate)
     if record is not None and record.expires > context.now.timestamp():
         await record_revocation(view, record, context.now)
+        if context.has_expired and not record.revoked:
+            note_ending(view, f"cert/{encoding.format_serial(ledger.serial_of(record))}", Ending.EXPIRY)
 
 
 async def list_revoked(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 from support.node.core_node import CoreNode
 from support.node.failover import Failover
+from support.node.jobs import LeaderJobs
 
 from holdfast.core.leases import store as leases
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
@@ -36,6 +37,14 @@ async def list_rows(sites: Failover, path: str = "") -> list[dict[str, Any]]:
     return (await sites.unsent.list_changes(path)).changes
 
 
+async def start_with_leased_certificates() -> Failover:
+    sites = await Failover.start()
+    await write(sites.london, "sys/mounts/pki", type="pki")
+    await write(sites.london, "pki/root/generate/internal", common_name="ca", key_type="ec", ttl="72h")
+    await write(sites.london, "pki/roles/web", allow_any_name=True, key_type="ec", ttl="24h", generate_lease=True)
+    return sites
+
+
 async def test_expiry_is_never_repeated() -> None:
     sites = await Failover.start()
     token = await sites.london.auth("auth/token/create", {"ttl": "1m"})
@@ -65,6 +74,38 @@ async def test_expired_lease_is_not_revoked(is_marked: bool) -> None:
     await change((leases.add, LeaseState.HELD))
     await sites.promote()
     await change((leases.add if is_marked else leases.remove, LeaseState.REVOKING))
+    assert await sites.listed() == {}
+
+
+@pytest.mark.parametrize("is_revoked", [False, True])
+async def test_leased_certificate_is_not_revoked_because_its_token_expired(is_revoked: bool) -> None:
+    sites = await start_with_leased_certificates()
+    london, paris = sites.london, sites.paris
+    token = await london.auth("auth/token/create", {"ttl": "1m"})
+    issued = await london.ask("update", "pki/issue/web", {"common_name": "web"}, token=token["client_token"])
+    await sites.promote()
+    await write(paris, "auth/token/renew-accessor", accessor=token["accessor"], increment="1h")
+    if is_revoked:
+        await write(london, "sys/leases/revoke-prefix/pki")
+    jobs = LeaderJobs(london, london.engines)
+    await jobs.expire_leases()
+    jobs.advance(70)
+    await jobs.expire_leases()
+    path = f"pki/cert/{issued['serial_number']}"
+    assert (await london.ask("read", path))["revocation_time"]
+    await sites.unsent.apply()
+    assert bool((await paris.ask("read", path))["revocation_time"]) == is_revoked
+
+
+async def test_lease_is_not_listed_again_once_the_primary_has_revoked_it() -> None:
+    sites = await start_with_leased_certificates()
+    await write(sites.london, "pki/issue/web", common_name="web")
+    await sites.promote()
+    [name] = (await sites.london.ask("list", "sys/leases/lookup/pki/issue/web"))["keys"]
+    await write(sites.london, "sys/leases/revoke", lease_id=f"pki/issue/web/{name}", sync=False)
+    assert [row["kind"] for row in (await sites.unsent.apply()).applied] == ["lease"]
+    await LeaderJobs(sites.paris, sites.paris.engines).expire_leases()
+    assert not await succeeds(sites.paris, "list", "sys/leases/lookup/pki/issue/web")
     assert await sites.listed() == {}
 
 
@@ -130,6 +171,30 @@ async def test_secret_waits_for_an_undecided_change_of_access(decision: str) -> 
     assert not (await sites.unsent.apply()).remaining
     assert await succeeds(sites.paris, "read", "team/kv/data/x")
     assert await succeeds(sites.paris, "read", "team/sys/policies/acl/staff") == (decision == "force")
+
+
+async def test_selected_secret_waits_for_a_revocation_that_is_not_selected() -> None:
+    sites = await Failover.start()
+    leaked = await sites.london.auth("auth/token/create")
+    await sites.promote()
+    await write(sites.london, "auth/token/revoke-accessor", accessor=leaked["accessor"])
+    await write(sites.london, "secret/data/x", data={"v": "1"})
+    assert [row["status"] for row in await list_rows(sites)] == ["pending", "pending"]
+    assert not (await sites.unsent.apply("secret")).applied
+    assert not (await sites.unsent.apply()).remaining
+
+
+@pytest.mark.parametrize("version", ["1", "2"])
+async def test_applied_secret_that_the_primary_deletes_stays_deleted(version: str) -> None:
+    sites = await Failover.start()
+    await write(sites.london, "sys/mounts/kv", type="kv", options={"version": version})
+    data, metadata = ("kv/x", "kv/x") if version == "1" else ("kv/data/x", "kv/metadata/x")
+    await sites.promote()
+    await write(sites.london, data, data={"v": "1"})
+    assert (await sites.unsent.apply()).applied
+    await sites.paris.ask("delete", metadata)
+    await sites.unsent.apply()
+    assert not await succeeds(sites.paris, "read", data)
 
 
 async def test_skipped_row_is_selected_only_by_its_id_until_the_decisions_are_pruned() -> None:

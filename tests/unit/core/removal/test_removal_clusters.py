@@ -194,7 +194,8 @@ def test_primarys_removal_runs_again_after_an_apply() -> None:
         london.cluster.network.cut.clear()
         await london.until(lambda status: status.get("whole") and status["has_unsent"])
         assert (await london.write(UNSENT, path="auth/people", force=True))["applied"]
-        await reach(berlin, entity_id, "complete")
+        revoked = (await reach(berlin, entity_id, "complete"))["revoked"]
+        assert (revoked["tokens"], revoked["created"]) == (1, 1)
         accessors = (await ask(berlin, "list", "auth/people/role/bob/secret-id"))["keys"]
         assert created["secret_id_accessor"] not in accessors
 
