@@ -143,7 +143,7 @@ def test_health_reports_the_fence_on_request_and_the_epochs() -> None:
     run_sites(scenario)
 
 
-def test_mount_of_a_primary_that_was_cut_off_needs_no_force_but_its_token_does() -> None:
+def test_mount_and_token_of_a_primary_that_was_cut_off_need_force() -> None:
     async def scenario(london: Site, paris: Site) -> None:
         await paris.follow(london)
         await asyncio.sleep(10)
@@ -156,10 +156,10 @@ def test_mount_of_a_primary_that_was_cut_off_needs_no_force_but_its_token_does()
         await paris.recover(f"{DR}/secondary/promote")
         london.cluster.network.cut.clear()
         await london.until(lambda status: status["mode"] == "secondary" and status["whole"])
-        [skipped] = (await london.write(f"{DR}/unsent"))["skipped"]
-        assert (skipped["kind"], skipped["status"]) == ("token", "conflict")
+        skipped = (await london.write(f"{DR}/unsent"))["skipped"]
+        assert [(row["kind"], row["status"]) for row in skipped] == [("mount", "conflict"), ("token", "conflict")]
+        await london.write(f"{DR}/unsent", ids=[row["id"] for row in skipped], force=True)
         await paris.cluster.request("read", "sys/mounts/late", token=paris.token)
-        await london.write(f"{DR}/unsent", path="auth/token", force=True)
         await paris.cluster.request("read", "auth/token/lookup-self", token=auth["client_token"])
 
     run_sites(scenario)
