@@ -4,11 +4,14 @@ import asyncio
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass
+from unittest import mock
 
 from support.virtual.ledger_sim.ledger import Entry, World
 from support.virtual.recovery_judge.subjects import Call, Kind, Subject, delete, read, write
 from support.virtual.replication_sim.environment import Violation
 from support.virtual.simulated_sites import Site
+
+from holdfast.core.leases import expiration_manager
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -61,6 +64,13 @@ _STORIES = {
         paris=[_LEASE_RENEWAL],
         use=_LEASE_RENEWAL,
         stays=False,
+    ),
+    "expired lease": Story(
+        common=_LEASE,
+        london=[write("sys/leases/renew", lease_id="<lease_id>", increment="1s")],
+        paris=[_LEASE_RENEWAL],
+        use=_LEASE_RENEWAL,
+        stays=True,
     ),
     "revoked access key": Story(
         common=[write("auth/token/access-key", policies="default", ttl="24h", all_regions=True, no_parent=True)],
@@ -128,7 +138,9 @@ class OutsideJudge:
             for call in story.london:
                 fields = await subject.send(london, call)
                 subject.values |= {name: fields[name] for name in ("secret_id",) if name in fields}
-        await asyncio.sleep(5)  # for the expiry
+        # An idle job of the simulation rests for 8 s. The leader would take that for an outage, and expire no lease.
+        with mock.patch.object(expiration_manager, "GAP_S", 10.0):
+            await asyncio.sleep(expiration_manager.GRACE_S + 25)
         await london.write("auth/token/tidy")
 
     async def change_at_paris(self, paris: Site) -> None:

@@ -38,8 +38,8 @@ def run_seed(seed: int) -> Result:
 async def _run(world: World) -> None:
     site = Site(world.clusters[0], await world.clusters[0].initialize(), {})
     await steps.install(world, site)
-    runbooks = [_restore, _restore, _fail_over]
-    for runbook in world.rng.sample(runbooks, world.rng.randint(1, 2)):
+    runbooks = world.rng.sample([_restore, _restore, _fail_over], world.rng.randint(1, 2))
+    for runbook in [_restore, _fail_over] if runbooks == [_restore] else runbooks:
         await steps.work(world, site)
         site = await runbook(world, site)
         await steps.read_password(world, site)
