@@ -233,6 +233,8 @@ class Router:
 
         False means that the request is a write whichever engine serves its path. True must be confirmed by routing it.
         """
+        if request.precondition is not None:  # only the write path checks it
+            return False
         return not request.operation.writes or self._read_only.may_match(request.path)
 
     def action(self, request: Request) -> DeclaredAction | None:

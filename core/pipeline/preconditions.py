@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common import json_codec
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.admission import Admission, record_caller
 from holdfast.core.pipeline.call import Admitted, Call, CallKind, HandOver
 from holdfast.core.pipeline.contexts import run_handler, view_of
@@ -116,6 +117,8 @@ async def _admit_read(admission: Admission, write: Admitted, expected: Precondit
         target = await admission.locate(call, write.target.txn)
         if not write.token.scope.contains(target.namespace_path.scope):
             raise uncheckable("the object is outside the token's namespace")
+        if (await stored_namespaces(target.txn)).locked(target.namespace_path.scope.path):
+            raise uncheckable("the object's namespace is locked")
         record_caller(call, write.token)
         read = await admission.route(target, write.token)
     except NeedsAuthorization as needs:

@@ -12,6 +12,7 @@ import msgspec
 from holdfast.common import json_worker
 from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
+from holdfast.core.pipeline.preconditions import uncheckable
 from holdfast.core.reads.cache_check import CACHE_CHECK
 from holdfast.core.request import URI_HEADER, Consistency, Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send, wants_upgrade
@@ -175,6 +176,8 @@ class VaultGateway:
         if scope["query_string"] or headers.get("content_type") == "application/ocsp-request":  # as in Vault
             uri = _location("", scope).decode("latin-1")
             AUDITED_HEADERS.set((*AUDITED_HEADERS.get(), (URI_HEADER, uri, True)))
+        if "precondition" in headers and (method in _READING or path in SNAPSHOT_PATHS):
+            raise uncheckable("the request is a read, or transfers a snapshot")
         if path in SNAPSHOT_PATHS:
             stream = partial(serve_snapshot, self._snapshots, method, path, receive, query=scope["query_string"])
             return await self._interceptor.serve(SNAPSHOT_ENTRY, call_from, source, stream, send)

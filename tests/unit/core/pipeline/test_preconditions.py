@@ -9,6 +9,7 @@ from support.node.gateway import vault_raw_response
 from support.node.kv import rule
 from support.node.leader_and_follower import Pair
 from support.node.workers import NodeWithWorkers
+from support.virtual.simulated_sites import PERFORMANCE, Site, run_sites
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.core.pipeline import write_path
@@ -79,6 +80,52 @@ async def test_a_token_cannot_test_a_guess_about_what_it_may_not_read(read_rule:
     assert await failure_of(node.ask("update", ROLE, token=token, precondition=Precondition(path=ROLE))) == "exists"
 
 
+async def test_an_operation_that_is_usually_served_as_a_read_is_checked_too() -> None:
+    node = await start()
+    shown = await observe(node, ROLE)
+    await node.ask("update", "sys/tools/random", precondition=shown)
+    await node.ask("delete", ROLE)
+    assert await failure_of(node.ask("update", "sys/tools/random", precondition=shown)) == "deleted"
+
+
+async def test_a_token_cannot_test_a_guess_about_a_locked_namespace() -> None:
+    node = await start()
+    await node.ask("update", "sys/namespaces/team")
+    shown = await observe(node, "team/sys/policies/acl/default")
+    await node.ask("update", "sys/namespaces/api-lock/lock/team")
+    for guess in (shown, msgspec.structs.replace(shown, digest="0")):
+        assert await failure_of(node.ask("update", ROLE, precondition=guess)) == "unchecked"
+
+
+def test_a_performance_secondary_judges_by_the_state_of_its_primary() -> None:
+    async def test(london: Site, paris: Site) -> None:
+        await london.write("sys/policies/acl/all", policy=rule("*", '"create", "read", "update"'))
+        await london.write("sys/auth/approle", type="approle")
+        await london.write("auth/approle/role/admin", role_id="admin", token_policies="all")
+        login = {
+            "role_id": "admin",
+            "secret_id": (await london.write("auth/approle/role/admin/secret-id"))["secret_id"],
+        }
+        await paris.follow(london, PERFORMANCE)
+        token = (await paris.cluster.request("update", "auth/approle/login", login)).auth["client_token"]
+
+        async def write(shown: Response) -> None:
+            precondition = Precondition(path=ROLE, digest=digest_of(shown, ()))
+            await paris.cluster.request("update", ROLE, {"token_ttl": 9}, token=token, precondition=precondition)
+
+        # Each write is sent before the secondary can have received the primary's last change.
+        await london.write(ROLE, token_ttl=1)
+        await write(await london.cluster.request("read", ROLE, token=london.token))
+        shown = await paris.cluster.request("read", ROLE, token=token)
+        await london.write(ROLE, token_ttl=2)
+        assert await failure_of(write(shown)) == "changed"
+        shown = await paris.cluster.request("read", ROLE, token=token)
+        await london.cluster.request("delete", ROLE, token=london.token)
+        assert await failure_of(write(shown)) == "deleted"
+
+    run_sites(test)
+
+
 async def test_a_follower_has_the_leader_check() -> None:
     pair = await Pair().start()
     await pair.leader.ask("update", SECRET, {"data": {"a": "1"}})
@@ -116,3 +163,11 @@ async def test_the_gateway_never_ignores_the_header(header: bytes, status: int) 
     assert (await vault_raw_response(node.core.handle, "POST", ROLE, token=node.token, extra_headers=headers))[
         0
     ] == status
+
+
+@pytest.mark.parametrize(("method", "path"), [("GET", ROLE), ("POST", "sys/storage/raft/snapshot")])
+async def test_the_gateway_rejects_the_header_where_it_cannot_apply(method: str, path: str) -> None:
+    node = await start()
+    headers = ((b"x-holdfast-precondition", b"absent"),)
+    status, _ = await vault_raw_response(node.core.handle, method, path, token=node.token, extra_headers=headers)
+    assert status == 412
