@@ -279,6 +279,22 @@ def test_deletion_keeps_a_version_written_just_before_its_request(ui: Ui, api: A
     assert get(api, "late/db") == {"key": "theirs"}
 
 
+def test_destruction_keeps_a_secret_created_again_just_before_its_request(ui: Ui, api: Api) -> None:
+    def recreate_first(route: Route) -> None:
+        api.delete("whole/metadata/again/db")
+        put(api, "again/db", key="theirs")
+        route.continue_()
+
+    put(api, "again/db", key="previewed")
+    page = ui.open("/secrets/whole/again/?view=destroy")
+    page.route("**/v1/whole/destroy/again/db", recreate_first)
+    ui.click("Preview")
+    ui.fill("Type whole/again/ to confirm", "whole/again/")
+    ui.click("Destroy 1 secret")
+    expect(row(ui, "db")).to_contain_text("changed since the preview")
+    assert get(api, "again/db") == {"key": "theirs"}
+
+
 @pytest.mark.exhaustive
 def test_version_1_overwrites_and_deletes_only_when_asked(ui: Ui, api: Api) -> None:
     for name in ("a", "raced"):

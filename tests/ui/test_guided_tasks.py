@@ -62,6 +62,20 @@ def test_team_task_grants_access_to_members_only(ui: Ui, guided: Guided) -> None
     guided.submit("Preview", "eve has been removed")
 
 
+def test_task_keeps_object_created_just_before_its_write(ui: Ui, guided: Guided) -> None:
+    path, policy = "sys/policies/acl/team-web", 'path "other/*" { capabilities = ["read"] }'
+
+    def write_first(route: Route) -> None:
+        if route.request.method == "POST":
+            guided.write(path, {"policy": policy})
+        route.continue_()
+
+    guided.preview("team", {"Team name": "web"})
+    ui.page.route(f"**/v1/{path}", write_first)
+    guided.submit("Apply", "already exists")
+    assert guided.read(path)["policy"] == policy
+
+
 def test_task_keeps_object_created_after_preview(ui: Ui, guided: Guided) -> None:
     guided.open("/guided")
     expect(ui.page.get_by_role("navigation", name="Main").get_by_role("link", name="Guided tasks")).to_be_visible()

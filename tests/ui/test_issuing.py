@@ -11,7 +11,7 @@ from playwright.sync_api import expect
 from support.clients.browser import Api, Ui
 from support.servers.postgres import CREATION, postgres
 
-from .questions import discard_dialog, expect_guarded
+from .questions import answer, discard_dialog, expect_guarded
 
 
 def test_certificate_list_by_expiry_issue_and_revoke(ui: Ui, api: Api) -> None:
@@ -130,7 +130,7 @@ def test_user_who_may_only_issue_gets_the_role_and_usable_files(ui: Ui, api: Api
     page.get_by_text("More options").click()
     page.get_by_label("Format", exact=True).select_option("der")
     with page.expect_response("**/issue/web"):
-        ui.click("Issue")
+        answer(ui, lambda: ui.click("Issue"), accept=True)
     x509.load_der_x509_certificate(save(ui, "certificate", tmp_path).read_bytes())
 
 
@@ -238,9 +238,13 @@ def test_database_credentials_are_generated_on_request_and_revoked_with_lease(ui
 
 def test_certificates_open_on_the_issuing_ca_and_link_its_crl(ui: Ui, api: Api) -> None:
     api.write("sys/namespaces/two-tiers")
-    api.write("two-tiers/sys/mounts/pki-root", {"type": "pki"})
-    api.write("two-tiers/sys/mounts/pki", {"type": "pki"})
-    issued = api.write("two-tiers/pki/root/generate/internal", {"common_name": "Issuing", "key_type": "ec"})
+    for mount in ("anchor", "empty", "pki"):
+        api.write(f"two-tiers/sys/mounts/{mount}", {"type": "pki"})
+    api.write("two-tiers/anchor/root/generate/internal", {"common_name": "Anchor", "key_type": "ec"})
+    subject = {"common_name": "Issuing"}
+    csr = api.write("two-tiers/pki/intermediate/generate/internal", {**subject, "key_type": "ec"})["csr"]
+    issued = api.write("two-tiers/anchor/root/sign-intermediate", {**subject, "csr": csr, "ttl": "1h"})
+    api.write("two-tiers/pki/intermediate/set-signed", {"certificate": issued["certificate"]})
     page = ui.open("/certificates?namespace=two-tiers")
     expect(page.get_by_label("Secrets engine")).to_have_value("pki")
     ui.click("Issuers")

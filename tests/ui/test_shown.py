@@ -191,3 +191,50 @@ def test_a_blank_name_of_a_transit_key_is_explained(ui: Ui, api: Api) -> None:
     ui.fill("Name", " ")
     ui.click("Create")
     ui.expect_text("A name cannot be blank")
+
+
+def test_an_operation_of_an_item_keeps_to_what_its_page_showed(ui: Ui, api: Api) -> None:
+    path = "auth/shown-approle/role/operated"
+    api.write(path, {"token_policies": ["reader"]})
+    page = ui.open("/auth-methods/shown-approle?item=operated")
+    ui.expect_text("reader")
+    page.get_by_role("button", name="secret ID").first.click()
+    api.write(path, {"token_policies": ["admin"]})
+    ui.click("Send request")
+    ui.expect_text(f"{path} was changed {OUTDATED}")
+    assert is_missing(api, f"{path}/secret-id?list=true")
+
+
+def test_an_alias_that_now_belongs_to_somebody_else_is_kept(ui: Ui, api: Api) -> None:
+    first, second = (api.write("identity/entity", {"name": f"shown-{name}"})["id"] for name in ("first", "second"))
+    alias = {"name": "kim", "mount_accessor": api.read("sys/auth")["shown-userpass/"]["accessor"]}
+    alias_id = api.write("identity/entity-alias", {**alias, "canonical_id": first})["id"]
+    path = f"identity/entity-alias/id/{alias_id}"
+    ui.open(f"/identity/entities/{first}")
+    ui.click("Remove the alias kim")
+    api.write(path, {**alias, "canonical_id": second})
+    ui.click("Remove")
+    ui.expect_text(f"The alias kim was changed {OUTDATED}")
+    assert api.read(path)["canonical_id"] == second
+
+    ui.open(f"/identity/entities/{second}")
+    ui.click("Remove the alias kim")
+    ui.click("Remove")
+    expect(ui.page.get_by_role("row", name="kim")).to_be_hidden()
+    assert is_missing(api, path)
+
+
+def test_recover_keeps_to_the_secret_that_it_showed(ui: Ui, api: Api) -> None:
+    api.write("sys/mounts/shown-window", {"type": "kv", "options": {"version": "2"}})
+    api.write("shown-window/config", {"recovery_window": "168h"})
+    data, metadata = "shown-window/data/gone", "shown-window/metadata/gone"
+    api.write(data, {"data": {"a": "shown"}})
+    api.delete(metadata)
+    ui.open("/secrets/shown-window/gone")
+    ui.expect_text("This secret is deleted")
+    api.write("shown-window/recover/gone")
+    api.write(data, {"data": {"a": "unseen"}})
+    api.delete(metadata)
+    ui.click("Recover")
+    ui.expect_text(OUTDATED)
+    assert api.send("GET", data).status != 200

@@ -1,6 +1,7 @@
 """Nothing that is shown only once, and no typed change, is lost without a question."""
 
 import base64
+from functools import partial
 
 from playwright.sync_api import expect
 from support.clients.browser import Api, Ui
@@ -21,6 +22,27 @@ def test_a_new_token_and_a_secret_id_outlast_escape(ui: Ui, api: Api) -> None:
     page.get_by_role("button", name="secret ID").first.click()
     ui.click("Send request")
     expect_guarded(ui, "Secret ID")
+    answer(ui, lambda: ui.click("Send request"), accept=False)
+    expect(page.get_by_role("button", name="Reveal Secret ID", exact=True)).to_be_visible()
+    assert ui.requests.count("POST auth/once/role/web/secret-id") == 1
+
+
+def test_a_new_private_key_outlasts_the_choice_of_another_role_or_engine(ui: Ui, api: Api) -> None:
+    for mount in ("once-ssh", "once-ssh-other"):
+        api.write(f"sys/mounts/{mount}", {"type": "ssh"})
+    api.write("once-ssh/config/ca", {"key_type": "ed25519"})
+    for name in ("first", "second"):
+        role = {"key_type": "ca", "allow_user_certificates": True, "default_user": "ops", "allowed_users": "ops"}
+        api.write(f"once-ssh/roles/{name}", role)
+    page = ui.open("/credentials?mount=once-ssh&source=New+key+pair")
+    ui.click("Get credentials")
+    key = page.get_by_role("button", name="Reveal Private key", exact=True)
+    expect(key).to_be_visible()
+    for label, chosen, other in (("Role", "first", "second"), ("Secrets engine", "once-ssh", "once-ssh-other")):
+        select = page.get_by_label(label, exact=True)
+        answer(ui, partial(select.select_option, other), accept=False)
+        expect(select).to_have_value(chosen)
+        expect(key).to_be_visible()
 
 
 def test_a_share_outlasts_escape_and_keeps_the_name_of_its_file(ui: Ui, api: Api) -> None:
@@ -76,3 +98,11 @@ def test_an_interrupted_enrollment_starts_again_and_an_operator_resets_it(ui: Ui
     ui.click("Reset phone")
     ui.click("Reset")
     expect(row).to_contain_text("not enrolled")
+
+    owner = {"method_id": method_id, "entity_id": entity_id}
+    api.write("identity/mfa/method/totp/admin-generate", owner, **team)
+    ui.page.reload()
+    ui.click("Reset phone")
+    api.write("identity/mfa/method/totp/admin-destroy", owner, **team)
+    ui.click("Reset")
+    ui.expect_text("was changed after this page showed it")

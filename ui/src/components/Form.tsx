@@ -2,7 +2,7 @@ import { Search } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useId, useState } from "preact/hooks";
 import { messageOf } from "../api/client";
-import { useUnsavedWarning } from "../app/router";
+import { confirmLeaving, useUnsavedWarning } from "../app/router";
 import { Button } from "./Button";
 import { Alert } from "./Display";
 import { Icon } from "./Icon";
@@ -151,12 +151,20 @@ export function TextArea(props: TextProps & { rows?: number }) {
   );
 }
 
-export function Select<T extends string>(
-  props: FieldProps<T> & { options: readonly (T | { value: T; label: string })[] },
-) {
+interface SelectProps<T> extends FieldProps<T> {
+  options: readonly (T | { value: T; label: string })[];
+  /** Whether a choice replaces the page's content. It then asks like a link, if anything is unsaved. */
+  leaves?: boolean;
+}
+
+export function Select<T extends string>(props: SelectProps<T>) {
   const { control, wrap } = useField(props);
+  const choose = (select: HTMLSelectElement) => {
+    if (props.leaves && !confirmLeaving()) select.value = props.value;
+    else props.onChange(select.value as T);
+  };
   return wrap(
-    <select {...control} value={props.value} onChange={(event) => props.onChange(event.currentTarget.value as T)}>
+    <select {...control} value={props.value} onChange={(event) => choose(event.currentTarget)}>
       {props.options.map((option) => {
         const { value, label } = typeof option === "string" ? { value: option, label: option } : option;
         return (

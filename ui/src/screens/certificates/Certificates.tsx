@@ -32,14 +32,12 @@ import { formatCount } from "../../lib/format";
 import { matchesFilter } from "../../lib/text";
 import { RoleOperation } from "../credentials/RoleOperation";
 import { MountScreen } from "../mounts/MountScreen";
-import { Issuers } from "./Issuers";
+import { Issuers, isIntermediate } from "./Issuers";
 import { STATUSES, type Status, StatusBadge, type Summary, withStatuses } from "./status";
 
 type Certificate = Summary & { serial: string };
 
 const PAGE_SIZE = 5000;
-/** The usual path of a root CA, such as pki-root. It signs only other CAs. */
-const ROOT_ENGINE = /(^|[-_/])root([-_]?ca)?$/i;
 const VIEWS = ["Valid", "Expiring", "Expired", "Revoked", "All"] as const;
 
 const VIEW_STATUSES: Record<(typeof VIEWS)[number], Status[]> = {
@@ -61,7 +59,7 @@ export function Certificates() {
       icon={FileBadge}
       to="/certificates"
       types={["pki"]}
-      prefer={({ name }) => !ROOT_ENGINE.test(name)}
+      prefer={({ name }, signal) => isIntermediate(name, signal)}
       task={{ label: "Set up a CA", to: "/guided/ca" }}
     >
       {({ name: mount }) => (

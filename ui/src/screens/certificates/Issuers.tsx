@@ -22,6 +22,15 @@ interface Issuer {
   ca_chain_details: (Summary & { subject: string })[];
 }
 
+const readIssuer = (path: string, signal: AbortSignal) =>
+  api.read<Issuer>(`${path}/json`, { query: { details: true }, signal });
+
+/** Return whether another CA signed an engine's default issuer. A root CA usually signs only other CAs. */
+export async function isIntermediate(mount: string, signal: AbortSignal): Promise<boolean> {
+  const [own] = (await readIssuer(`${mount}/issuer/default`, signal)).ca_chain_details;
+  return own?.subject !== own?.issuer;
+}
+
 export function Issuers({ mount }: { mount: string }) {
   const listed = useQuery((signal) => api.list<Listed>(`${mount}/issuers`, { signal }), [mount]);
   const setUp = (
@@ -51,7 +60,7 @@ export function Issuers({ mount }: { mount: string }) {
 
 function IssuerCard({ mount, id, entry }: { mount: string; id: string; entry: Listed }) {
   const path = `${mount}/issuer/${id}`;
-  const stored = useQuery((signal) => api.read<Issuer>(`${path}/json`, { query: { details: true }, signal }), [path]);
+  const stored = useQuery((signal) => readIssuer(path, signal), [path]);
   const issuer = stored.data;
   const own = issuer?.ca_chain_details[0];
   const name = entry.issuer_name || own?.common_name || id;

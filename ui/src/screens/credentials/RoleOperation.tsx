@@ -56,7 +56,7 @@ export function RoleOperation({ mount, list, template, ...form }: RoleOperationP
           <>
             {options && (
               <div class="field-grid">
-                <Select label="Role" options={options} value={role ?? ""} onChange={setChosen} />
+                <Select leaves label="Role" options={options} value={role ?? ""} onChange={setChosen} />
               </div>
             )}
             <OperationForm

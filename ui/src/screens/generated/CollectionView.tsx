@@ -246,6 +246,7 @@ function Item({
           mount={mount}
           name={name}
           endpoints={itemEndpoints(mount, endpoints, collection)}
+          stored={shown}
           onDone={stored.reload}
         />
       )}
@@ -273,7 +274,16 @@ function Item({
 /** How many actions an item shows before "More actions", unless some are declared as primary. */
 const FIRST_ACTIONS = 4;
 
-function ItemOperations(props: { mount: string; name: string; endpoints: Endpoint[]; onDone: () => void }) {
+interface ItemOperationsProps {
+  mount: string;
+  name: string;
+  endpoints: Endpoint[];
+  /** The item as the page shows it, if the token may read it. */
+  stored?: object;
+  onDone: () => void;
+}
+
+function ItemOperations(props: ItemOperationsProps) {
   const [selected, setSelected] = useState<{ endpoint: Endpoint; operation: Operation }>();
   const [showAll, setShowAll] = useState(false);
   const all = props.endpoints
@@ -309,7 +319,13 @@ function ItemOperations(props: { mount: string; name: string; endpoints: Endpoin
       )}
       {selected && (
         <Dialog wide title={selected.operation.label} onClose={() => setSelected(undefined)}>
-          <OperationForm {...selected} mount={props.mount} fixed={[props.name]} onDone={props.onDone} />
+          <OperationForm
+            {...selected}
+            mount={props.mount}
+            fixed={[props.name]}
+            shown={props.stored}
+            onDone={props.onDone}
+          />
         </Dialog>
       )}
     </div>

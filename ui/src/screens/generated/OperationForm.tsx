@@ -1,6 +1,7 @@
 /** The form that sends one request. Nothing is sent before the user submits it. */
 import { useState } from "preact/hooks";
-import { api, FileBody, request } from "../../api/client";
+import { api, FileBody, type Options, request } from "../../api/client";
+import { ifUnchanged } from "../../api/shown";
 import { useUnsavedWarning } from "../../app/router";
 import { Button, CodeBlock, ConfirmDialog, Form } from "../../components";
 import { download } from "../../lib/download";
@@ -9,7 +10,7 @@ import { newKeys } from "../entry/Initialize";
 import { Control, Fields } from "./Fields";
 import { checkNames, type Endpoint, type Field, fillPath, type Operation } from "./model";
 import type { Saved } from "./ObjectForm";
-import { Result } from "./Response";
+import { hasSecret, Result } from "./Response";
 import { changedValues, type Edits } from "./values";
 
 export const METHODS = { read: "GET", list: "LIST", write: "POST", patch: "PATCH", delete: "DELETE" } as const;
@@ -39,14 +40,19 @@ function toQueryValue(value: Json): string {
   return value.length ? value.join(",") || "," : ""; // a blank entry must not read as an empty list
 }
 
-async function run(path: string, { verb, needsToken }: Operation, values: JsonObject): Promise<Outcome> {
+async function run(
+  path: string,
+  { verb, needsToken }: Operation,
+  values: JsonObject,
+  options?: Options,
+): Promise<Outcome> {
   if (verb === "write" || verb === "patch") {
     const onResponse = path.startsWith("sys/") ? keepUnsealKeys : undefined;
-    return { response: await request<Saved>(METHODS[verb], path, { body: values, onResponse }) };
+    return { response: await request<Saved>(METHODS[verb], path, { ...options, body: values, onResponse }) };
   }
   const query = Object.fromEntries(Object.entries(values).map(([name, value]) => [name, toQueryValue(value)]));
   if (verb === "list") return { response: { data: await api.list(path, { query }) } };
-  const response = await request<Saved | FileBody>(METHODS[verb], path, { query, acceptsFile: true });
+  const response = await request<Saved | FileBody>(METHODS[verb], path, { ...options, query, acceptsFile: true });
   if (!(response instanceof FileBody)) return { response };
   const { file } = response;
   if (needsToken) return { file }; // it may be secret
@@ -60,11 +66,21 @@ interface OperationFormProps {
   operation: Operation;
   /** The values of the first captures, which the user then cannot change. */
   fixed?: string[];
+  /** The object that the operation acts on, from `observe`. A write requires that it is unchanged. */
+  shown?: object;
   submitLabel?: string;
   onDone?: () => void;
 }
 
-export function OperationForm({ mount, endpoint, operation, fixed = [], submitLabel, onDone }: OperationFormProps) {
+export function OperationForm({
+  mount,
+  endpoint,
+  operation,
+  fixed = [],
+  shown,
+  submitLabel,
+  onDone,
+}: OperationFormProps) {
   const [captures, setCaptures] = useState(endpoint.captures.map((_, index) => fixed[index] ?? ""));
   const [edits, setEdits] = useState<Edits>({});
   const [outcome, setOutcome] = useState<Outcome>();
@@ -75,15 +91,18 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
   useUnsavedWarning(pending && !repeatable);
   const path = fillPath(mount, endpoint, captures);
   const fields = operation.freeForm ? [...operation.fields, OTHER_PARAMETERS] : operation.fields;
+  const showsSecretOnce =
+    !repeatable && outcome && "response" in outcome && hasSecret(withEnvelope(outcome.response), operation.response);
 
   const execute = async () => {
     setOutcome(undefined);
     const { other_parameters, ...values } = changedValues(fields, edits);
     setFileName(String(values.common_name ?? captures.at(-1) ?? ""));
     const parameters = { ...(isJsonObject(other_parameters) ? other_parameters : {}), ...values };
+    const send = (options?: Options) => run(path, operation, parameters, options);
     setPending(true);
     try {
-      setOutcome(await run(path, operation, parameters));
+      setOutcome(await (shown && !repeatable ? ifUnchanged(shown, send) : send()));
     } finally {
       setPending(false);
     }
@@ -91,6 +110,9 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
   };
   const submit = () => {
     checkNames(endpoint, captures);
+    if (showsSecretOnce && !window.confirm("Send another request and discard this result? It cannot be shown again.")) {
+      return;
+    }
     return operation.confirm ? setConfirming(true) : execute();
   };
 

@@ -107,6 +107,9 @@ function withCopyButton([label, value]: Item): Item {
 
 const scrollIntoView = (element: HTMLElement | null) => element?.scrollIntoView({ block: "nearest" });
 
+export const hasSecret = ({ auth, data }: Envelope<JsonObject | null>, fields?: ResponseFields): boolean =>
+  !!auth || Object.entries(data ?? {}).some(([name, value]) => isMasked(value, fields?.get(name)));
+
 interface ResultProps {
   response: Envelope<JsonObject | null>;
   fields?: ResponseFields;
@@ -148,6 +151,5 @@ export function Result({ response, fields, fileName, repeatable }: ResultProps) 
       {items.length > 0 && <Details items={items} />}
     </section>
   );
-  const hasSecret = auth || Object.entries(data ?? {}).some(([name, value]) => isMasked(value, fields?.get(name)));
-  return hasSecret && !repeatable ? <ShownOnce>{result}</ShownOnce> : result;
+  return hasSecret(response, fields) && !repeatable ? <ShownOnce>{result}</ShownOnce> : result;
 }

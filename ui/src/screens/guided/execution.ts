@@ -1,6 +1,7 @@
 /** Compares a plan with the cluster, and applies the steps that are missing. Progress is stored nowhere else. */
-import { api, isDenied, request } from "../../api/client";
+import { api, isDenied, type Options, request } from "../../api/client";
 import type { Capability } from "../../api/query";
+import { ifAbsent, ifUnchanged } from "../../api/shown";
 import { displayJson, isJsonObject, type Json } from "../../lib/json";
 import {
   CREATE_OR_UPDATE,
@@ -126,6 +127,13 @@ export async function reviewPlan(plan: Plan): Promise<Review> {
 export const pendingSteps = ({ plan, statuses }: Review): Step[] =>
   plan.steps.filter((step) => statuses.get(step)?.state !== "exists");
 
+/** Send a step's request. If one read tells that it is still missing, the server repeats that read with the write. */
+function send({ path, probe }: Step, body: Value) {
+  const write = (options?: Options) => request("POST", path, { ...options, body });
+  if (!probe) return ifAbsent(path, write);
+  return probe.observed ? ifUnchanged(probe.observed, write) : write();
+}
+
 /**
  * Apply the missing steps in order. Each is inspected again just before its write, because the preview may be old.
  * Returns the step at whose gate it stopped, if any. `passed` is the step whose gate the user has completed.
@@ -143,7 +151,7 @@ export async function applyPlan(
     if (status.state === "exists") continue;
     if (step.gate && step !== passed) return step;
     const body = substitute(step.body, (one) => (one instanceof Secret ? one.value : String(outputs.get(one.step))));
-    const { data, warnings } = await request("POST", step.path, { body }).catch((error: Error) => {
+    const { data, warnings } = await send(step, body).catch((error: Error) => {
       throw new Error(`The step “${step.title}” failed: ${error.message}\nApplying again skips the finished steps.`);
     });
     if (step.output) outputs.set(step, String(data[step.output]));

@@ -36,6 +36,8 @@ export interface Probe {
   needs: Need[];
   /** `outputs` has those of the earlier steps whose objects exist. */
   find: (outputs?: Outputs) => Promise<JsonObject | undefined>;
+  /** For a step that changes an object: that object as the last `find` read it, with `observe`. */
+  observed?: object | null;
 }
 
 /** One write request. */

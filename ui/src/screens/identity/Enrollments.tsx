@@ -1,6 +1,7 @@
 /** A person's MFA enrollments. Resetting one lets them enroll again, for example after they lost their device. */
 import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
+import { Outdated } from "../../api/shown";
 import { useSession } from "../../app/session";
 import { Badge, Card, ConfirmButton, Table, toast } from "../../components";
 
@@ -17,13 +18,15 @@ interface Method {
 /** It is empty if there is no MFA method, or the token may not see enrollments. */
 export function Enrollments({ id, name }: { id: string; name: string }) {
   const limitedUses = useSession()?.limitedUses;
-  const query = useQuery(
-    async (signal) => (limitedUses ? undefined : api.list<Method>(METHODS, { query: { entity_id: id }, signal })),
-    [id],
-  );
+  const list = (signal?: AbortSignal) => api.list<Method>(METHODS, { query: { entity_id: id }, signal });
+  const query = useQuery(async (signal) => (limitedUses ? undefined : list(signal)), [id]);
   const methods = Object.values(query.data?.key_info ?? {}).filter(({ enrollment }) => enrollment);
   if (!methods.length) return null;
   const reset = async (method: Method) => {
+    // Only a list has the state, and a precondition cannot repeat a list.
+    if ((await list()).key_info?.[method.id]?.enrollment !== method.enrollment) {
+      throw new Outdated("changed", `The enrollment of ${name}`);
+    }
     await api.write(`${METHODS}/admin-destroy`, { method_id: method.id, entity_id: id });
     toast(`Reset the enrollment of ${name}`);
     query.reload();

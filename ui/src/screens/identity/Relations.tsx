@@ -3,7 +3,7 @@ import { Plus } from "lucide";
 import { useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useCapabilities } from "../../api/query";
-import { ifUnchanged, observe } from "../../api/shown";
+import { deleteShown, ifUnchanged, Outdated, observe } from "../../api/shown";
 import { Link } from "../../app/router";
 import {
   Allowed,
@@ -26,8 +26,14 @@ const NONE = <p class="card-body muted">None</p>;
 export function Aliases({ kind, owner, onChanged }: { kind: IdentityKind; owner: Principal; onChanged: () => void }) {
   const [adding, setAdding] = useState(false);
   const aliases = aliasesOf(owner);
-  const remove = async (id: string) => {
-    await api.delete(`identity/${kind}-alias/id/${id}`);
+  /** An alias keeps its ID when it is renamed or given to somebody else. */
+  const remove = async (id: string, name: string) => {
+    const path = `identity/${kind}/id/${owner.id}`;
+    const current = await observe<Principal>(path, { fields: ["aliases", "alias"] });
+    if (!aliasesOf(current).some((one) => one.id === id && one.name === name)) {
+      throw new Outdated("changed", `The alias ${name}`);
+    }
+    await deleteShown(`identity/${kind}-alias/id/${id}`, current);
     onChanged();
   };
   const add = (kind === "entity" || aliases.length === 0) && (
@@ -57,7 +63,7 @@ export function Aliases({ kind, owner, onChanged }: { kind: IdentityKind; owner:
                   action="Remove"
                   label={`Remove the alias ${name}`}
                   question={`Remove the alias ${name}?`}
-                  onConfirm={() => remove(id)}
+                  onConfirm={() => remove(id, name)}
                 >
                   <p>Logins with this name are then no longer linked to {labelOf(owner)}.</p>
                 </ConfirmButton>

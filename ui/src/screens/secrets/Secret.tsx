@@ -140,7 +140,7 @@ export function SecretPage({ secret }: { secret: Item }) {
           tabs={Object.entries(VIEWS).map(([label, view]) => ({ label, to: url, query: { view } }))}
         />
       )}
-      {metadata.data?.deleted_time && <RecoveryNotice secret={secret} purgeTime={metadata.data.purge_time} />}
+      {metadata.data?.deleted_time && <RecoveryNotice secret={secret} metadata={metadata.data} />}
       {current === "Values" && (
         <Overview key={version} secret={secret} version={version} metadata={metadata} can={can} onListed={setListed} />
       )}
@@ -198,14 +198,14 @@ function Missing({ secret }: { secret: Item }) {
   );
 }
 
-function RecoveryNotice({ secret, purgeTime }: { secret: Item; purgeTime: string }) {
+function RecoveryNotice({ secret, metadata }: { secret: Item; metadata: Metadata }) {
   const recover = async () => {
-    await api.write(apiPath(secret, "recover"));
+    await changeShown(secret, metadata, (options) => api.write(apiPath(secret, "recover"), {}, options));
     announceChange();
   };
   return (
     <Alert tone="warning" title="This secret is deleted">
-      It will be removed permanently <Time value={purgeTime} />.
+      It will be removed permanently <Time value={metadata.purge_time} />.
       <div class="row">
         <Button small onClick={recover}>
           Recover

@@ -1,5 +1,6 @@
 import { Users } from "lucide";
 import { api, isDenied } from "../../../api/client";
+import { observeOrNull } from "../../../api/shown";
 import { labelOf, listDirectory, type Principal } from "../../identity/records";
 import type { Mount } from "../../mounts/mounts";
 import { type Caller, TEST_TOKEN, temporaryName, withPolicy } from "../checks";
@@ -88,16 +89,18 @@ function groupStep(
 function membersStep(group: Step, present: string[], entities: Step[]): Step {
   const { name } = group.body;
   const added = entities.map((entity) => new Output(entity));
-  const stored = readProbe(`identity/group/name/${name}`);
+  const path = `identity/group/name/${name}`;
   return {
     id: "members",
     title: "Add the members to the group",
     path: "identity/group",
     body: { name, member_entity_ids: [...present, ...added] },
     probe: {
-      needs: stored.needs,
+      needs: [[path, "read"]],
       async find(outputs) {
-        const members = ((await stored.find()) as Principal | undefined)?.member_entity_ids ?? [];
+        const stored = await observeOrNull<Principal>(path, { fields: ["id", "member_entity_ids"] });
+        this.observed = stored;
+        const members = stored?.member_entity_ids ?? [];
         if (entities.every((entity) => members.includes(outputs?.get(entity) ?? ""))) return {};
         if (members.toSorted().join() === present.toSorted().join()) return undefined;
         throw new Error("The members of the group have changed. Preview the task again.");

@@ -1,6 +1,7 @@
-import { ApiError, api } from "../../../api/client";
+import { ApiError, api, type Options } from "../../../api/client";
+import { ifUnchanged, Outdated, observe } from "../../../api/shown";
 import { formatCount, formatTime } from "../../../lib/format";
-import { apiPath, type Item, nameOf, parentOf, readMetadata, readSummaries, type Summary } from "../kv";
+import { apiPath, type Item, type Metadata, nameOf, parentOf, readSummaries, type Summary } from "../kv";
 import { below, type Job, type Outcome } from "./job";
 import { SoftDeletion } from "./softDeletion";
 
@@ -89,15 +90,17 @@ export async function planDestroy(job: Job, folder: Item): Promise<Outcome[]> {
   const { names, failures } = await job.list(folder);
   const plan = async ({ name }: { name: string }): Promise<Outcome> => {
     const secret = below(folder, name);
-    const metadata = await readMetadata(secret, job.signal);
+    const read = { fields: ["id"], query: { details: true }, signal: job.signal };
+    const metadata = await observe<Metadata>(apiPath(secret, "metadata"), read);
     const versions = metadata.versions.filter(({ destroyed }) => !destroyed).map(({ version }) => version);
     if (!versions.length) return { name, status: "skipped", note: "It has no version to destroy." };
-    const { id } = metadata;
     const change = async ({ signal }: Job) => {
-      if ((await readMetadata(secret, signal)).id !== id) throw new ApiError(409, CHANGED);
       for (let start = 0; start < versions.length; start += VERSIONS_PER_REQUEST) {
         const body = { versions: versions.slice(start, start + VERSIONS_PER_REQUEST) };
-        await api.write(apiPath(secret, "destroy"), body, { signal });
+        const destroy = (options: Options) => api.write(apiPath(secret, "destroy"), body, { ...options, signal });
+        await ifUnchanged(metadata, destroy).catch((error) => {
+          throw error instanceof Outdated ? new ApiError(409, CHANGED) : error;
+        });
       }
       return "destroyed";
     };
