@@ -150,6 +150,16 @@ def test_snapshot_download_and_confirmed_restore(ui: Ui, tmp_path: Path) -> None
         assert (client.logical.read("identity/entity/name/gone").data or {})["removed"]
         assert "later" not in (client.logical.list("sys/policies/acl").data or {})["keys"]
 
+        ui.open("/cluster/snapshots", token=single.token, node=single.cluster.nodes[0])
+        ui.click("Restore a snapshot")
+        page.get_by_label("Snapshot file").set_input_files(download.value.path())
+        page.get_by_label("Also undo the removals and revocations").check()
+        ui.expect_text("The restore undoes 1 removal")
+        ui.fill("Type restore to confirm", "restore")
+        ui.click("Restore")
+        ui.expect_text("Restored the snapshot")
+        assert not (client.logical.read("identity/entity/name/gone").data or {}).get("removed")
+
 
 @pytest.mark.exhaustive
 @pytest.mark.usefixtures("running")
