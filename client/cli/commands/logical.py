@@ -57,11 +57,11 @@ def read(app: App, path: str, data: tuple[str, ...], field: str, snapshot_id: st
 def _print_body(app: App, path: str, parameters: dict[str, Any]) -> None:
     from holdfast.client.cli.vault.client import Request
 
-    headers = app.config().headers
+    request = Request("read", path, parameters)
     if not (app.vault_name or app.shows_requests):  # Vault's API would return a wrapping token as the body
-        headers += (("X-Holdfast-Approval", "never"),)
+        request = request._replace(headers=(("X-Holdfast-Approval", "never"),))
     try:
-        app.vault_client(headers=headers).download(Request("read", path, parameters), sys.stdout.buffer.write)
+        app.vault_client().download(request, sys.stdout.buffer.write)
     except FailedPrecondition as error:
         if "approval" not in error.details:
             raise

@@ -61,6 +61,8 @@ class Request(NamedTuple):
     data: Mapping[str, Any] | None = None
     body: Mapping[str, Any] | BinaryIO | None = None
     """Replaces the usual body, so that `data` is the query."""
+    headers: tuple[tuple[str, str], ...] = ()
+    """Headers of the command itself, which may have names that the settings reject."""
 
     @property
     def is_read(self) -> bool:
@@ -253,7 +255,7 @@ class VaultClient:
         body: Any = request.body
         if body is None and request.operation in ("write", "patch"):
             body = request.data or {}
-        headers = self._headers()
+        headers = self._headers() | dict(request.headers)
         if isinstance(body, Mapping):
             body = _encode(body)
             headers["Content-Type"] = f"application/{'merge-patch+json' if request.operation == 'patch' else 'json'}"
