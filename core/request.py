@@ -140,6 +140,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     """Reject the write unless an object is still as the client saw it."""
     never_waits: bool = False
     """If a policy requires approval, reject the request instead of storing it. The UI then asks its user."""
+    is_unattended: bool = False
+    """A program sends this login by itself, and so may its replicas (`pipeline/logins.py`)."""
 
     @property
     def is_retry(self) -> bool:

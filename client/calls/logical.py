@@ -45,6 +45,14 @@ def write(
     )
 
 
+def log_in_unattended(path: str, data: Mapping[str, Any]) -> Call[LogicalResponse]:
+    """Build the login of a program, whose replicas may all send the same wrong credential."""
+    call = write(path, data)
+    assert isinstance(call.request, pb.ExecuteRequest)
+    call.request.is_unattended = True
+    return call
+
+
 def patch(path: str, data: Mapping[str, Any] | None, *, ignore_unknown: bool = False) -> Call[LogicalResponse]:
     """Build the call that updates part of the data at a path."""
     return _execute(pb.OPERATION_PATCH, path, data, Effect.WRITE, ignore_unknown=ignore_unknown)

@@ -11,6 +11,7 @@ from contextlib import contextmanager, nullcontext
 from typing import Any
 
 from holdfast.client.api import Logical
+from holdfast.client.calls.logical import log_in_unattended
 from holdfast.client.config import ClientConfig, checked_token, has_tls_pipe
 from holdfast.client.local_errors import LocalError
 from holdfast.client.logical_response import LogicalResponse
@@ -25,8 +26,7 @@ from holdfast.proto.errors import LOGIN_METHOD, NO_LOCKOUT, FailedPrecondition, 
 REJECTED_S = 3600.0
 """How long a rejected password or secret ID is not sent again.
 
-By default, five failures lock a name unless 15 minutes pass between two of them. Four replicas that fail once an hour
-always leave such a gap.
+The server counts equal `userpass` and AppRole logins once, but a directory behind it may have a lockout of its own.
 """
 
 _METHODS_WITH_LOCKOUT = ("approle", "ldap", "radius", "userpass")
@@ -87,7 +87,7 @@ class Login:
             )
         try:
             with self.connect("") as client:
-                return client.logical.write(path, data)
+                return client.logical._run(log_in_unattended(path, data))  # noqa: SLF001
         except Unauthenticated as error:
             if LOGIN_METHOD not in error.details:  # a login path would not have required a token
                 raise NotFound(

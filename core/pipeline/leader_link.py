@@ -64,9 +64,10 @@ class LeaderLink:
         request = call.request
         intake = self._intake
         request = msgspec.structs.replace(request, forwarded_by=intake.node_id, timeout_s=call.deadline.remaining_s())
-        has_new_fields = request.keeps_restrictions or request.never_waits  # the leader may not know them
+        # The leader may not know these fields.
+        has_new_fields = request.keeps_restrictions or request.never_waits or request.is_unattended
         if has_new_fields and await intake.committer.transaction().feature_level() < FeatureLevel.V0_10:
-            request = msgspec.structs.replace(request, keeps_restrictions=False, never_waits=False)
+            request = msgspec.structs.replace(request, keeps_restrictions=False, never_waits=False, is_unattended=False)
         forwarder = self._forwarder
         is_authorization = call.kind is CallKind.AUTHORIZATION
         sending = (forwarder.forward_authorization if is_authorization else forwarder.forward)(leader_id, request)

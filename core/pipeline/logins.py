@@ -9,8 +9,15 @@ from holdfast.core.mounts.table import LockoutConfig
 from holdfast.core.pipeline.call import Admitted, Call, CallKind
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import view_of
+from holdfast.core.pipeline.idempotency import fingerprint
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.storage.transaction import Transaction
+
+_STATIC_CREDENTIALS = ("userpass", "approle")
+"""The methods at which repeating a guess gains nothing. Behind the others, a password may include a one-time code."""
+
+_RECOUNT_S = 3600
+"""How often equal unattended logins count."""
 
 
 @dataclass(slots=True, repr=False)
@@ -22,6 +29,7 @@ class LoginAttempt:
     config: LockoutConfig
     prefix: str
     """Where the lockouts of its namespace are stored."""
+    method: str
     rejected: bool = False
     """The handler rejected the credentials in the latest evaluation."""
 
@@ -65,10 +73,10 @@ class Logins:
             if spec.alias is not None:
                 name = name or spec.alias(context)
                 if name and spec.lockout and not config.disabled:
-                    attempt = LoginAttempt((mount.accessor, name), config, prefix)
+                    attempt = LoginAttempt((mount.accessor, name), config, prefix, mount.type)
                 return attempt, self._hold(mount.accessor, name)
             assert spec.optional_lockout is not None, "checked by has_user_lockout()"
-            attempt = LoginAttempt((mount.accessor, spec.optional_lockout(context)), config, prefix)
+            attempt = LoginAttempt((mount.accessor, spec.optional_lockout(context)), config, prefix, mount.type)
         is_nameless = admitted.is_public and admitted.target.call.kind is not CallKind.INTERNAL
         return attempt, self._hold(route.view_prefix, lock_key) if is_nameless else None
 
@@ -84,9 +92,17 @@ class Logins:
     def count(self, call: Call, attempt: LoginAttempt) -> None:
         """Count a failed login however its request ended. Otherwise a client could guess without limit by choosing a
         deadline that passes between the rejection and the response.
+
+        The replicas and restarts of a program make one guess, however often they send it.
         """
         if attempt.rejected:
-            self.failures.failed(*attempt.name, self._runtime.now().timestamp(), call.guess(), attempt.config)
+            request = call.request
+            now_s = self._runtime.now().timestamp()
+            if request.is_unattended and attempt.method in _STATIC_CREDENTIALS and not request.mfa:
+                guess = fingerprint(request) + int(now_s // _RECOUNT_S).to_bytes(8)
+            else:
+                guess = call.guess()
+            self.failures.failed(*attempt.name, now_s, guess, attempt.config)
         elif call.committed:
             self.failures.clear(*attempt.name)
 

@@ -62,6 +62,8 @@ class LogicalService:
             request = msgspec.structs.replace(request, ignore_unknown=True)
         if message.keep_restrictions and operation.writes:
             request = msgspec.structs.replace(request, keeps_restrictions=True)
+        if message.is_unattended and operation.writes:
+            request = msgspec.structs.replace(request, is_unattended=True)
         if operation.writes and (message.has_final_slash or message.path.endswith("/")):
             request = msgspec.structs.replace(request, has_final_slash=True)
         response = await self._handle(request)

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fholdfast/proto/v1/logical.proto\x12\x0bholdfast.v1\"\xa3\x01\n\x0e\x45xecuteRequest\x12)\n\toperation\x18\x01 \x01(\x0e\x32\x16.holdfast.v1.Operation\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\x12\x16\n\x0eignore_unknown\x18\x04 \x01(\x08\x12\x17\n\x0fhas_final_slash\x18\x05 \x01(\x08\x12\x19\n\x11keep_restrictions\x18\x06 \x01(\x08\"\xb2\x01\n\x0f\x45xecuteResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x10\n\x08warnings\x18\x02 \x03(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x0c\n\x04\x61uth\x18\x04 \x01(\x0c\x12\x10\n\x08lease_id\x18\x05 \x01(\t\x12\x18\n\x10lease_duration_s\x18\x06 \x01(\x04\x12\x11\n\trenewable\x18\x07 \x01(\x08\x12\x11\n\twrap_info\x18\x08 \x01(\x0cJ\x04\x08\t\x10\nR\x05\x64oubt*\x8e\x01\n\tOperation\x12\x19\n\x15OPERATION_UNSPECIFIED\x10\x00\x12\x12\n\x0eOPERATION_READ\x10\x01\x12\x13\n\x0fOPERATION_WRITE\x10\x02\x12\x13\n\x0fOPERATION_PATCH\x10\x03\x12\x14\n\x10OPERATION_DELETE\x10\x04\x12\x12\n\x0eOPERATION_LIST\x10\x05\x32V\n\x0eLogicalService\x12\x44\n\x07\x45xecute\x12\x1b.holdfast.v1.ExecuteRequest\x1a\x1c.holdfast.v1.ExecuteResponseB(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fholdfast/proto/v1/logical.proto\x12\x0bholdfast.v1\"\xba\x01\n\x0e\x45xecuteRequest\x12)\n\toperation\x18\x01 \x01(\x0e\x32\x16.holdfast.v1.Operation\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\x12\x16\n\x0eignore_unknown\x18\x04 \x01(\x08\x12\x17\n\x0fhas_final_slash\x18\x05 \x01(\x08\x12\x19\n\x11keep_restrictions\x18\x06 \x01(\x08\x12\x15\n\ris_unattended\x18\x07 \x01(\x08\"\xb2\x01\n\x0f\x45xecuteResponse\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x10\n\x08warnings\x18\x02 \x03(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x0c\n\x04\x61uth\x18\x04 \x01(\x0c\x12\x10\n\x08lease_id\x18\x05 \x01(\t\x12\x18\n\x10lease_duration_s\x18\x06 \x01(\x04\x12\x11\n\trenewable\x18\x07 \x01(\x08\x12\x11\n\twrap_info\x18\x08 \x01(\x0cJ\x04\x08\t\x10\nR\x05\x64oubt*\x8e\x01\n\tOperation\x12\x19\n\x15OPERATION_UNSPECIFIED\x10\x00\x12\x12\n\x0eOPERATION_READ\x10\x01\x12\x13\n\x0fOPERATION_WRITE\x10\x02\x12\x13\n\x0fOPERATION_PATCH\x10\x03\x12\x14\n\x10OPERATION_DELETE\x10\x04\x12\x12\n\x0eOPERATION_LIST\x10\x05\x32V\n\x0eLogicalService\x12\x44\n\x07\x45xecute\x12\x1b.holdfast.v1.ExecuteRequest\x1a\x1c.holdfast.v1.ExecuteResponseB(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,12 +32,12 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'holdfast.proto.v1.logical_p
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z&holdfast.example/client/gen/holdfastv1'
-  _globals['_OPERATION']._serialized_start=396
-  _globals['_OPERATION']._serialized_end=538
+  _globals['_OPERATION']._serialized_start=419
+  _globals['_OPERATION']._serialized_end=561
   _globals['_EXECUTEREQUEST']._serialized_start=49
-  _globals['_EXECUTEREQUEST']._serialized_end=212
-  _globals['_EXECUTERESPONSE']._serialized_start=215
-  _globals['_EXECUTERESPONSE']._serialized_end=393
-  _globals['_LOGICALSERVICE']._serialized_start=540
-  _globals['_LOGICALSERVICE']._serialized_end=626
+  _globals['_EXECUTEREQUEST']._serialized_end=235
+  _globals['_EXECUTERESPONSE']._serialized_start=238
+  _globals['_EXECUTERESPONSE']._serialized_end=416
+  _globals['_LOGICALSERVICE']._serialized_start=563
+  _globals['_LOGICALSERVICE']._serialized_end=649
 # @@protoc_insertion_point(module_scope)

@@ -54,6 +54,7 @@ class ExecuteRequest(_message.Message):
     IGNORE_UNKNOWN_FIELD_NUMBER: _builtins.int
     HAS_FINAL_SLASH_FIELD_NUMBER: _builtins.int
     KEEP_RESTRICTIONS_FIELD_NUMBER: _builtins.int
+    IS_UNATTENDED_FIELD_NUMBER: _builtins.int
     operation: Global___Operation.ValueType
     path: _builtins.str
     data: _builtins.bytes
@@ -68,6 +69,10 @@ class ExecuteRequest(_message.Message):
     """Reject a write that would reset a stored restriction by omitting it: FAILED_PRECONDITION, with the parameters in
     the detail `dropped`. Otherwise the write has a warning. It may be ignored below feature level 9.
     """
+    is_unattended: _builtins.bool
+    """A program sends this `userpass` or AppRole login by itself. Equal ones that fail count once an hour toward the user
+    lockout, so that replicas and restarts do not lock their account. It may be ignored below feature level 9.
+    """
     def __init__(
         self,
         *,
@@ -77,10 +82,11 @@ class ExecuteRequest(_message.Message):
         ignore_unknown: _builtins.bool = ...,
         has_final_slash: _builtins.bool = ...,
         keep_restrictions: _builtins.bool = ...,
+        is_unattended: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "has_final_slash", b"has_final_slash", "ignore_unknown", b"ignore_unknown", "keep_restrictions", b"keep_restrictions", "operation", b"operation", "path", b"path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "has_final_slash", b"has_final_slash", "ignore_unknown", b"ignore_unknown", "is_unattended", b"is_unattended", "keep_restrictions", b"keep_restrictions", "operation", b"operation", "path", b"path"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -64,6 +64,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     precondition: Precondition | None = None
     """A leader of release 0.9.0 rejects it as an unknown field, and so never applies the write unchecked."""
     never_waits: bool = False
+    is_unattended: bool = False
     has_empty_filter: bool = False
     unverified: bool = False
     """This field and the previous one are ignored. Release 0.9.0 sends them."""

@@ -35,7 +35,7 @@ from holdfast.client import (
     errors,
 )
 from holdfast.client.local import free_ports
-from holdfast.client.renewal.login import Login
+from holdfast.client.renewal.login import Login, forget_rejections
 from holdfast.client.results import KvEventKind
 from holdfast.common.clock import elapsed_s
 
@@ -163,6 +163,20 @@ def test_wrong_password_locks_nobody_out(running: Running, admin: Client, tmp_pa
     file.write_text("the right one\n")
     with Client(running.config(), auth=Userpass("ada", password_file=file)) as client:
         assert client.kv.get("app").data
+
+
+@pytest.mark.parametrize("is_same", [True, False])
+def test_replicas_lock_their_account_only_with_different_wrong_passwords(
+    running: Running, admin: Client, *, is_same: bool
+) -> None:
+    name = f"replicas-{is_same}".lower()
+    admin.logical.write(f"auth/userpass/users/{name}", {"password": "the right one"})
+    for replica in range(8):
+        forget_rejections()  # as in a new process
+        with pytest.raises((errors.Unauthenticated, errors.PermissionDenied)):
+            Login(Userpass(name, "wrong" if is_same else f"wrong {replica}"), running.config()).log_in()
+    with nullcontext() if is_same else pytest.raises(errors.PermissionDenied, match="locked"):
+        assert Login(Userpass(name, "the right one"), running.config()).log_in()["client_token"]
 
 
 @pytest.mark.parametrize("has_lockout", [False, True])
