@@ -3,9 +3,7 @@
 import asyncio
 import sys
 import threading
-from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
-from datetime import datetime
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, Popen
 from time import monotonic
@@ -17,7 +15,8 @@ from holdfast.common.tasks import shield
 from holdfast.core.audit import table
 from holdfast.core.audit.devices import DRILL_DEVICE_PATH, DeclaredDevice, enabled_devices
 from holdfast.core.audit.table import Device
-from holdfast.core.audit_search.messages import Gap, GapReason, Query, Result, ScanJob, format_time, shift
+from holdfast.core.audit_search.failures import DeviceFailures
+from holdfast.core.audit_search.messages import Gap, GapReason, Query, Result, ScanJob
 from holdfast.core.drill import is_drill
 from holdfast.core.plugin.internal.audit_device import AuditDeviceType, WritesLogFile
 from holdfast.proto.errors import NotFound, Overloaded, Unavailable
@@ -30,12 +29,6 @@ KILL_AFTER_S = 2.0
 """How long after its deadline a scanner is killed, for example because the disk hangs."""
 
 _SCANNER = "holdfast.core.audit_search.scanner"
-
-_FAILURES_MAX, _FAILURE_MERGE_S = 64, 60.0
-"""The number of device failure periods that are remembered, and the pause that separates two of them."""
-
-_DELIVERY_S = 5.0
-"""How long before a device reports a failure the lost entry may have been created."""
 
 Scan = Callable[[ScanJob], Awaitable[Result]]
 
@@ -82,6 +75,7 @@ class NodeSearch:
         declared: Mapping[str, DeclaredDevice] | None = None,
         drill_device: DeclaredDevice | None = None,
         drain: Callable[[str], Awaitable[None]] | None = None,
+        failures: DeviceFailures | None = None,
     ) -> None:
         self._drain = drain
         self._drill_device = drill_device
@@ -92,7 +86,7 @@ class NodeSearch:
         self._scan = scan
         self._scanners = asyncio.Semaphore(SCANS_MAX)
         self._searches = 0
-        self._failures: deque[tuple[str, Gap]] = deque(maxlen=_FAILURES_MAX)
+        self.failures = failures or DeviceFailures()
 
     async def devices(self, txn: Transaction) -> Mapping[str, Device]:
         """Return this node's audit devices by path."""
@@ -104,17 +98,6 @@ class NodeSearch:
         """Return the file that a device writes on this node, or None if the device cannot be searched."""
         kind: object = self._types.get(device.type)
         return kind.log_file(device.settings, node_id=self.node_id) if isinstance(kind, WritesLogFile) else None
-
-    def note_failure(self, device_path: str, now: datetime) -> None:
-        """Remember that a device failed to record entries, which another device may have recorded."""
-        time = format_time(now)
-        last = next((gap for path, gap in reversed(self._failures) if path == device_path), None)
-        if last is not None and time <= shift(last.end, _FAILURE_MERGE_S):
-            last.end = max(last.end, time)
-            return
-        message = "the audit device failed to record some entries: search another device with the device parameter"
-        gap = Gap(start=shift(time, -_DELIVERY_S), end=time, reason=GapReason.DEVICE_FAILED, message=message)
-        self._failures.append((device_path, gap))
 
     async def search(self, device_uuid: str, query: Query, timeout_s: float) -> Result:
         """Search a device's log, for at most `timeout_s` plus KILL_AFTER_S.
@@ -142,7 +125,7 @@ class NodeSearch:
             self._searches -= 1
         self._transaction()  # withhold the result if the node was sealed meanwhile
         result.nodes, result.has_unanswered = [self.node_id], True
-        gaps = [*result.gaps, *(gap for failed, gap in self._failures if failed == path)]
+        gaps = [*result.gaps, *self.failures.list_gaps(path)]
         if result.stopped_at:
             message = "the search ran out of time: shorten the period, add a filter or increase the timeout"
             gaps.append(Gap(start=query.start, end=result.stopped_at, reason=GapReason.TIME_LIMIT, message=message))

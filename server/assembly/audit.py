@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from holdfast.core.audit_search.failures import DeviceFailures
 from holdfast.server.assembly.base import BaseParts
 from holdfast.server.assembly.consensus import ConsensusParts
 from holdfast.server.assembly.host import Host
@@ -29,6 +30,7 @@ def build_audit(base: BaseParts, consensus: ConsensusParts, host: Host) -> Audit
         runtime=base.runtime,
         calls=base.network,
         settings=device_settings(config.audit, config.node_id, base.own_paths, config.data_dir),
+        failures=DeviceFailures(base.data_dir),
         other_clusters=lambda: consensus.replication.source.lease_queries.clusters(),
     )
     consensus.raft.test_audit = auditing.fitness.test_members

@@ -15,6 +15,7 @@ from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.audit.devices import TEST_S, AuditDevices, enabled_devices
 from holdfast.core.audit.table import TABLE_PATH, Device, select_recording
 from holdfast.core.audit_search.cluster import ClusterSearch
+from holdfast.core.audit_search.failures import DeviceFailures
 from holdfast.core.audit_search.lost_logs import Serving
 from holdfast.core.audit_search.node import NodeSearch
 from holdfast.proto.errors import HoldfastError
@@ -58,6 +59,7 @@ class Auditing:
         runtime: Runtime,
         calls: PeerCalls,
         settings: DeviceSettings,
+        failures: DeviceFailures,
         other_clusters: Callable[[], Mapping[str, str]] = dict,
     ) -> None:
         self._other_clusters = other_clusters
@@ -80,6 +82,7 @@ class Auditing:
             declared=self.devices.declared,
             drill_device=self.devices.drill_device,
             drain=self.devices.drain,
+            failures=failures,
         )
         peers = SearchPeers(self._local_search, calls, self._other_members, runtime.on_fatal)
         self.search = ClusterSearch(self._local_search, peers, self._describe_serving)
@@ -163,7 +166,7 @@ class Auditing:
 
     def _device_failed(self, device: str, error: str) -> None:
         self._metrics.audit_failure(device, error)
-        self._local_search.note_failure(device, self._runtime.now())
+        self._local_search.failures.note(device, self._runtime.now())
 
     async def _test_on_peers(self, path: str, device: Device) -> tuple[Mapping[str, str], Sequence[str]]:
         """Test a device on the other members. Return the failures by node id, and the ids of unreachable members."""

@@ -44,6 +44,7 @@ _OTHER_NAMES = (
     "refused-credentials.json",
     "refused-hsm-pin.json",
     "contacted-by",
+    "audit-failures",
     GENERATED_SECRET,
 )
 """What else a node reads at its start. Audit logs, safety copies and the operator's own files are not copied."""

@@ -8,6 +8,7 @@ import socket
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Any, NoReturn, cast
 
 import msgspec
@@ -130,6 +131,7 @@ class Worker:
             audit=device_settings(config.audit, config.node_id, assignment.own_paths, config.data_dir),
             on_audit_outage=self._report_audit_outage,
             settings=_worker_settings(config),
+            data_dir=Path(config.data_dir),
         )
         self._relay = Relay(link)
         self._local = self._wire_gateways()

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import cast
 
 from holdfast.cluster.drill import DRILL_KEY
@@ -13,6 +14,7 @@ from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.assembly import Guards, Plugins, Settings
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.table import TABLE_PATH
+from holdfast.core.audit_search.failures import DeviceFailures
 from holdfast.core.client_count.collector import ClientCollector
 from holdfast.core.core import Core
 from holdfast.core.network.guard import NetworkGuard
@@ -50,7 +52,14 @@ class WorkerCore:
         audit: DeviceSettings,
         on_audit_outage: Callable[[], None],
         settings: Settings,
+        data_dir: Path | None = None,
     ) -> None:
+        failures = DeviceFailures(data_dir, worker=worker)
+
+        def note_failure(device: str, error: str) -> None:
+            metrics.audit_failure(device, error)
+            failures.note(device, runtime.now())
+
         self.main = main = MainProxy(link, worker, runtime)
         self.suspension = SuspensionDetector(runtime.monotonic)
         proxy = ConsensusProxy(link)
@@ -60,7 +69,7 @@ class WorkerCore:
             **audit,
             node_id=node_id,
             runtime=runtime,
-            on_failure=metrics.audit_failure,
+            on_failure=note_failure,
             on_outage=on_audit_outage,
             measurements=metrics.process.core,
             main=main,

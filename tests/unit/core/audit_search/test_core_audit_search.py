@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,8 @@ from support.node.core_node import CoreNode
 from support.node.local_consensus import LocalConsensus
 
 from holdfast.core.audit_search import node as node_search
-from holdfast.core.audit_search.messages import Query, Result, ScanJob
+from holdfast.core.audit_search.failures import DeviceFailures
+from holdfast.core.audit_search.messages import Query, Result, ScanJob, format_time
 from holdfast.proto.errors import (
     HoldfastError,
     InvalidArgument,
@@ -262,12 +264,26 @@ async def test_a_device_failure_is_a_gap_of_that_device_only(tmp_path: Path) -> 
     async with audited_node(tmp_path) as node:
         await node.ask("update", "sys/audit/second", {"type": "file", "options": {"file_path": f"{tmp_path}/b.log"}})
         node.time += 100
-        node.local_search.note_failure("file/", node.runtime.now())
+        node.local_search.failures.note("file/", node.runtime.now())
         assert reasons(await node.search(start="50s")) == [("node-1", "device_failed")]
         assert reasons(await node.search(start="50s", device="second")) == []
         assert reasons(await node.search(start="50s", end="20s")) == []
         with pytest.raises(NotFound):
             await node.search(device="third")
+
+
+def test_device_failures_of_every_process_survive_a_restart(tmp_path: Path) -> None:
+    first = datetime(2027, 1, 1, tzinfo=UTC)
+    main = DeviceFailures(tmp_path)
+    for hour in range(100):
+        main.note("file/", first + timedelta(hours=hour))
+    DeviceFailures(tmp_path, worker=2).note("second/", first)
+    restarted = DeviceFailures(tmp_path)
+    gaps = restarted.list_gaps("file/")
+    assert len(gaps) < 100
+    for hour in range(100):
+        assert any(gap.start < format_time(first + timedelta(hours=hour)) < gap.end for gap in gaps)
+    assert len(restarted.list_gaps("second/")) == 1
 
 
 class FailingPeers:
