@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Self, cast
 
 from grpc import StatusCode, aio
 
-from holdfast.client import held_calls
 from holdfast.client.api_aio import AsyncKv, AsyncLogical, AsyncRaft, AsyncSys, documented_as
 from holdfast.client.api_keys import AsyncKeys
 from holdfast.client.approvals import AsyncApprovals
@@ -19,6 +18,7 @@ from holdfast.client.calls import auth as logins
 from holdfast.client.calls.auth import Code
 from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig
+from holdfast.client.held_calls import HeldCalls, run_async
 from holdfast.client.results import KvEvent, LogicalResponse
 from holdfast.client.retry import Effect
 from holdfast.client.seal_providers import AsyncSealProviders
@@ -76,7 +76,7 @@ class AsyncClient(ClientBase):
         self.keys = AsyncKeys(self._execute)
         self.logical = AsyncLogical(self._execute)
         self.approvals = AsyncApprovals(self._execute, sleep)
-        self._held = held_calls.HeldCalls(remembers=not self._state.config.wrap_ttl_s)
+        self._held = HeldCalls(remembers=not self._state.config.wrap_ttl_s)
         self.seal_providers = AsyncSealProviders(self._execute)
 
     async def __aenter__(self) -> Self:
@@ -137,7 +137,7 @@ class AsyncClient(ClientBase):
             await channel.close()
 
     async def _execute[T](self, call: Call[T]) -> T:
-        return await held_calls.run_async(self._held.send(call, self.token), self._execute_with_token, self._sleep)
+        return await run_async(self._held.send(call, self.token), self._execute_with_token, self._sleep)
 
     async def _execute_with_token[T](self, call: Call[T]) -> T:
         state, began_s = self._state, self._clock()

@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Any, Self, cast
 
 import grpc
 
-from holdfast.client import held_calls
 from holdfast.client.api import Kv, Logical
 from holdfast.client.calls import auth as logins
 from holdfast.client.calls.auth import Code
 from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig
+from holdfast.client.held_calls import HeldCalls, run
 from holdfast.client.results import KvEvent, LogicalResponse
 from holdfast.client.session import Attempt, CallSession, ClientBase, Transport
 from holdfast.client.transport.channels import channel_arguments, credentials
@@ -93,7 +93,7 @@ class Client(ClientBase):
             self._sites = checker.SiteChecker(self._state, self._run, clock)
         self.kv = Kv(self._execute, self._watch)
         self.logical = Logical(self._execute)
-        self._held = held_calls.HeldCalls(remembers=not self._state.config.wrap_ttl_s)
+        self._held = HeldCalls(remembers=not self._state.config.wrap_ttl_s)
         self._inherited_channels: list[grpc.Channel] = []
         """The parent process's channels. They are never used, closed or freed, because it shares their sockets."""
         FORK_HANDLERS[self] = Client._reset_after_fork
@@ -256,7 +256,7 @@ class Client(ClientBase):
             yield
 
     def _execute[T](self, call: Call[T]) -> T:
-        return held_calls.run(self._held.send(call, self.token), self._execute_with_token, self._sleep)
+        return run(self._held.send(call, self.token), self._execute_with_token, self._sleep)
 
     def _execute_with_token[T](self, call: Call[T]) -> T:
         with self._intercept(call):
