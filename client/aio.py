@@ -19,6 +19,7 @@ from holdfast.client.calls.auth import Code
 from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig
 from holdfast.client.held_calls import HeldCalls, run_async
+from holdfast.client.renewal.methods import Auth
 from holdfast.client.results import KvEvent, LogicalResponse
 from holdfast.client.retry import Effect
 from holdfast.client.seal_providers import AsyncSealProviders
@@ -32,7 +33,6 @@ from holdfast.proto.errors import Unauthenticated
 
 if TYPE_CHECKING:
     from holdfast.client.renewal.lease_aio import AsyncLease
-    from holdfast.client.renewal.methods import Auth
 
 
 class AsyncClient(ClientBase):
@@ -120,7 +120,7 @@ class AsyncClient(ClientBase):
         data: Mapping[str, Any] | None = None,
         *,
         on_change: Callable[[dict[str, Any]], object] | None = None,
-    ) -> AsyncLease:
+    ) -> "AsyncLease":  # noqa: UP037 - so that inspect.signature works before the import
         from holdfast.client.renewal.lease_aio import AsyncLease
 
         return AsyncLease(self._execute, self._state, self._clock, path, data, on_change)

@@ -22,6 +22,7 @@ from holdfast.client.calls.auth import Code
 from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig
 from holdfast.client.held_calls import HeldCalls, run
+from holdfast.client.renewal.methods import Auth
 from holdfast.client.results import KvEvent, LogicalResponse
 from holdfast.client.session import Attempt, CallSession, ClientBase, Transport
 from holdfast.client.transport.channels import channel_arguments, credentials
@@ -34,7 +35,6 @@ if TYPE_CHECKING:
     from holdfast.client.api_operators import Raft, Sys
     from holdfast.client.approvals import Approvals
     from holdfast.client.renewal.lease import Lease
-    from holdfast.client.renewal.methods import Auth
     from holdfast.client.seal_providers import SealProviders
     from holdfast.client.sites.checker import SiteChecker
     from holdfast.client.snapshots import Snapshots
@@ -214,7 +214,7 @@ class Client(ClientBase):
         data: Mapping[str, Any] | None = None,
         *,
         on_change: Callable[[dict[str, Any]], object] | None = None,
-    ) -> Lease:
+    ) -> "Lease":  # noqa: UP037 - so that inspect.signature works before the import
         """Keep a dynamic secret valid during a `with` block, at whose end its lease is revoked.
 
         The lease is renewed, and gets a successor before it or its token ends. The result's `data` is the newest one's.

@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import gc
+import inspect
 import os
 import subprocess
 import sys
@@ -348,3 +349,9 @@ def test_child_stays_logged_in_after_a_fork_during_or_after_the_login(running: R
     environment.pop("GRPC_ENABLE_FORK_SUPPORT", None)
     command = [sys.executable, "-c", FORKING, *create_role(admin, "forked")]
     subprocess.run(command, env=environment, check=True, timeout=180)
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_frameworks_can_inspect_the_constructor_and_lease(kind: type) -> None:
+    assert "auth" in inspect.signature(kind).parameters
+    assert "on_change" in inspect.signature(kind.lease).parameters
