@@ -218,7 +218,7 @@ def test_only_protocols_and_streams_lack_a_form(paths: Json) -> None:
         for path, item in paths.items()
         if any("x-holdfast-no-form" in item.get(verb, ()) for verb in ("get", "post"))
     }
-    snapshots = {f"/sys/storage/raft/snapshot{suffix}" for suffix in ("", "-force", "-load")}
+    snapshots = {f"/sys/storage/raft/snapshot{suffix}" for suffix in ("", "-force", "-load", "-preview")}
     assert without == {
         "ACME",
         "/pki/ocsp",

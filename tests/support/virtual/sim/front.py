@@ -10,7 +10,8 @@ from support.virtual.raft_world import Process, Queue, World
 from support.virtual.sim.checks import PACE, Violation
 
 from holdfast.cluster.raft.admission import admit
-from holdfast.cluster.raft.consensus import Contact, Outcome, Outdated
+from holdfast.cluster.raft.consensus import ConsensusStatus, Contact, Outcome, Outdated
+from holdfast.cluster.raft.status import status_of
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.quorum_guard import QuorumGuard
 from holdfast.core.pipeline import idempotency
@@ -136,6 +137,11 @@ class Front:
                 f"it can know of none since {world.now_s - bound_s:.3f} s"
             )
         return contact
+
+    def status(self) -> ConsensusStatus:
+        """See Consensus."""
+        machine = self.process.machine
+        return status_of(machine, machine._clock())
 
     def confirm_contact(self) -> None:
         """See Consensus."""
