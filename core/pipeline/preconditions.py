@@ -72,7 +72,7 @@ async def check_precondition(admission: Admission, write: Admitted, expected: Pr
     if not expected.digest:
         raise _already_exists()
     what = "changed" if found else "deleted"
-    raise Conflict(f"the object was {what} after it was read: read it again, and decide anew", details={DETAIL: what})
+    raise Conflict(f"the object was {what} after it was read: read it again before you retry", details={DETAIL: what})
 
 
 def _already_exists() -> Conflict:

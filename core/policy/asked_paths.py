@@ -34,7 +34,7 @@ type FindPath = Callable[[MountTable, str, Operation, Scope], MatchedPath]
 """`Router.find`."""
 
 ANY_NAME = "…"
-"""Stands in a path for every name that no rule spells out."""
+"""A placeholder for any path segment that no rule names explicitly."""
 
 _API_PREFIX = re.compile(r"(?:https?://[^/]+/|/)?v1/")
 

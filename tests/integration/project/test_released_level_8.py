@@ -63,7 +63,7 @@ def test_primary_works_and_gets_the_unsent_changes(
     ):
         level_8.check_stored(primary, facts)
         level_8.check_unsent_changes(former, primary, facts, folder / "former/keys.json")
-        # The apply runs each removal again, which starts its counts anew.
+        # The apply runs each removal again, so its status may differ from the stored one.
         stored = {path: data for path, data in facts["stored"].items() if "person-removal/status/" not in path}
         level_8.check(primary, receiver, facts | {"stored": stored})
 

@@ -42,7 +42,7 @@ export function Enrollments({ id, name }: { id: string; name: string }) {
       <p>
         The codes of their authenticator app stop working.{" "}
         {method.enable_self_enrollment
-          ? "Whoever next logs in as them can enroll, so confirm their identity first."
+          ? "The next login to this account can enroll, so confirm their identity first."
           : "This method has no self-enrollment, so an operator must generate a new key for them."}
       </p>
     </ConfirmButton>

@@ -181,7 +181,7 @@ function Actions({ accessor, request, onChanged, onCompleted }: RequestProps) {
       {offers("deny") && (
         <Allowed path={`${ROUTES}/deny`}>
           <ConfirmButton icon={X} action="Deny" question="Deny this request?" onConfirm={deny}>
-            <p>It then never runs, whoever else approves it.</p>
+            <p>A denied request never runs, even if others approve it.</p>
             <TextField label="Reason" value={reason} onChange={setReason} />
           </ConfirmButton>
         </Allowed>
